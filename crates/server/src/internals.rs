@@ -23,6 +23,7 @@ pub use crate::broker::fetch_session::{
 };
 pub use crate::broker::lag::cache::{COMPACTED_LIFETIME, Cleanup, ENTRIES_MAX, LIFETIME, RecordCache};
 pub use crate::broker::log_dirs::moves::copy;
+pub use crate::broker::log_dirs::requested::{REQUESTS_MAX, RequestedDirs};
 pub use crate::broker::log_dirs::withdrawals::Replica;
 pub use crate::broker::mirror::led::Problem;
 pub use crate::broker::mirror::source::batches_of;

@@ -5,6 +5,7 @@ mod cleaner;
 mod maintenance;
 pub(crate) mod moves;
 mod removal;
+pub(crate) mod requested;
 mod scrub;
 mod states;
 pub(crate) mod withdrawals;

@@ -425,7 +425,7 @@ impl Reconciler {
             None => {
                 let earlier = self.postponed.remove(&(topic_id, name.partition));
                 let earlier = earlier.and_then(|id| log_dirs.online().find(|dir| dir.id == id));
-                let dir = earlier.unwrap_or_else(|| log_dirs.choose(registration));
+                let dir = earlier.unwrap_or_else(|| log_dirs.choose(name, registration));
                 (dir, dir.dir.create_log(name, topic_id, settings.log.clone(), clock::now()))
             }
         };

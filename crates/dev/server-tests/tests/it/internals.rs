@@ -36,6 +36,7 @@ mod broker {
     }
     mod log_dirs {
         mod moves;
+        mod requested;
         mod withdrawals;
     }
     mod mirror {

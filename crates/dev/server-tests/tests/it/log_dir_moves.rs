@@ -395,3 +395,22 @@ async fn throttled_move_does_not_delay_shutdown() {
     tokio::time::timeout(Duration::from_secs(20), moved).await.expect("the move resumes and completes");
     node.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_replica_is_created_in_the_directory_that_was_requested_before() {
+    let dirs = TempDir::new().unwrap();
+    let [a, b] = ["a", "b"].map(|name| dirs.path().join(name).display().to_string());
+    let node = TestNode::start(&format!("log.dirs={a},{b}\n")).await;
+    let mut client = node.client().await;
+    let topics = ["t", "u", "v"];
+    client.send(&move_to_log_dir(&topics, &a), 2).await;
+    let response = client.send(&move_to_log_dir(&topics, &b), 2).await;
+    assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    for topic in topics {
+        client.send(&create(topic, 1), 7).await;
+        assert!(Path::new(&b).join(format!("{topic}-0")).exists(), "{topic}");
+    }
+    let response = client.send(&move_to_log_dir(&[&"t".repeat(249)], "/nowhere"), 2).await;
+    assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::InvalidTopicException.code());
+    node.running.stop().await;
+}

@@ -220,6 +220,33 @@ async fn cordoned_directory_gets_no_new_partitions() {
     node.running.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn controller_only_removes_cordoned_directories_for_a_direct_request() {
+    let node = TestNode::start("").await;
+    let path = node.data_dir().display().to_string();
+    let mut controller = node.client_of("CONTROLLER").await;
+    let mut cordon = async |value| set(&mut controller, BROKER, "1", "cordoned.log.dirs", value).await.0;
+    assert_eq!(cordon(&path).await, ErrorCode::InvalidConfig.code());
+    assert_eq!(set(&mut node.client().await, BROKER, "1", "cordoned.log.dirs", &path).await.0, 0);
+    await_image(&node, "the directory is cordoned", |image| {
+        image.cluster.broker(NodeId(1)).unwrap().cordoned_directories.iter().flatten().count() == 1
+    })
+    .await;
+    assert_eq!(
+        [cordon("/nowhere").await, cordon(&path).await, cordon("").await],
+        [ErrorCode::InvalidConfig.code(), 0, 0]
+    );
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_is_not_reported_as_cordoned_before_its_metadata_version() {
+    let node = TestNode::of_release("4.2", "cordoned.log.dirs=*\n").await;
+    let described = node.client().await.send(&DescribeLogDirsRequest { topics: None }, 5).await;
+    assert!(!described.results[0].is_cordoned);
+    node.running.stop().await;
+}
+
 /// An old metadata.version does not track directories. After an upgrade the broker must report its directories, or the
 /// controller could not determine which partitions a disk failure affects.
 #[tokio::test(flavor = "multi_thread")]

@@ -3,9 +3,6 @@
 use std::time::Duration;
 
 use ottla_model::ErrorCode;
-use ottla_protocol::api::alter_client_quotas::{
-    AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
-};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
@@ -15,22 +12,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use crate::node::{Client, TestNode, frame_of};
-use crate::requests::{batch, create_all, delete_topic_by_name, fetch_from, produce_batch};
+use crate::requests::{alter_quota, batch, create_all, delete_topic_by_name, fetch_from, produce_batch};
 
 /// Two samples of an hour, so that a quota of 1 allows 3,600 at once, and the test's own duration hardly matters.
 pub const LONG_WINDOW: &str = "quota.window.num=2\nquota.window.size.seconds=3600\n";
 
 /// Sets a quota, or removes it if `value` is `None`.
 pub async fn set_quota(client: &mut Client, entity: (&str, Option<&str>), key: &str, value: Option<f64>) {
-    let entry = AlterClientQuotasRequestEntryData {
-        entity: vec![AlterClientQuotasRequestEntityData {
-            entity_type: entity.0.into(),
-            entity_name: entity.1.map(Into::into),
-        }],
-        ops: vec![OpData { key: key.into(), value: value.unwrap_or(0.0), remove: value.is_none() }],
-    };
-    let response =
-        client.send(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false }, 1).await;
+    let response = client.send(&alter_quota(entity, key, value), 1).await;
     assert_eq!(response.entries[0].error_code, 0, "{response:?}");
 }
 
@@ -181,5 +170,20 @@ async fn connection_beyond_the_rate_of_its_address_is_held_and_closed() {
     assert!(served >= 5, "a burst is allowed, but only {served} connections were served");
     set_quota(&mut admin, ("ip", Some("127.0.0.1")), "connection_creation_rate", None).await;
     assert_eq!(node.client().await.send(&ApiVersionsRequest::default(), 2).await.error_code, 0);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_of_a_host_that_does_not_resolve_can_only_be_removed() {
+    let node = TestNode::start("").await;
+    let mut client = node.client().await;
+    // No query can carry such a label, so the lookup fails without the network.
+    let unknown = "x".repeat(64);
+    for (host, value, expected) in
+        [(&*unknown, Some(50.0), 42), (&unknown, None, 0), ("localhost", Some(50.0), 0)]
+    {
+        let request = alter_quota(("ip", Some(host)), "connection_creation_rate", value);
+        assert_eq!(client.send(&request, 1).await.entries[0].error_code, expected, "{host}");
+    }
     node.running.stop().await;
 }

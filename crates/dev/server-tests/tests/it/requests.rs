@@ -4,6 +4,9 @@ pub mod transactions;
 
 use bytes::Bytes;
 use ottla_model::{Millis, Uuid};
+use ottla_protocol::api::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
+};
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -334,5 +337,22 @@ pub fn envelope_of(frame: Vec<u8>, user: &str, address: [u8; 4]) -> EnvelopeRequ
         request_data: Bytes::from(frame).split_off(4),
         request_principal: Some(principal.into()),
         client_host_address: Bytes::copy_from_slice(&address),
+    }
+}
+
+/// Returns a request that sets a quota of an entity with this type and name, or removes it if `value` is `None`.
+pub fn alter_quota(
+    (kind, name): (&str, Option<&str>),
+    key: &str,
+    value: Option<f64>,
+) -> AlterClientQuotasRequest {
+    let entity = vec![AlterClientQuotasRequestEntityData {
+        entity_type: kind.into(),
+        entity_name: name.map(Into::into),
+    }];
+    let ops = vec![OpData { key: key.into(), value: value.unwrap_or(0.0), remove: value.is_none() }];
+    AlterClientQuotasRequest {
+        entries: vec![AlterClientQuotasRequestEntryData { entity, ops }],
+        validate_only: false,
     }
 }

@@ -214,3 +214,24 @@ async fn controller_request_with_a_negative_timeout_times_out_and_changes_nothin
     }
     node.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disabled_deletion_has_an_error_that_the_version_knows() {
+    let (node, mut client) = start("delete.topic.enable=false\n").await;
+    for (version, expected) in [(2, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
+        assert_eq!(
+            client.send(&delete_topic_by_name("t"), version).await.responses[0].error_code,
+            expected.code()
+        );
+    }
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_logger_is_rejected_with_the_names_of_the_known_ones() {
+    let (node, mut client) = start("").await;
+    let (code, message) = crate::configs::set(&mut client, 8, "1", "kafka", "DEBUG").await;
+    assert_eq!(code, ErrorCode::InvalidConfig.code());
+    assert!(message.contains("kafka.authorizer.logger") && message.contains("ottla_server"), "{message}");
+    node.running.stop().await;
+}

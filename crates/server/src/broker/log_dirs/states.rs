@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use ottla_commit_log::{Journal, JournalConfig, LogDir, StorageError, claim};
 use ottla_metadata::{PartitionRegistration, broker_key, full_directory};
-use ottla_model::Uuid;
+use ottla_model::{TopicPartition, Uuid};
 use ottla_runtime::random;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::error;
 
 use super::assignments::DirAssignments;
+use super::requested::RequestedDirs;
 use crate::broker::context::BrokerContext;
 use crate::broker::leadership::{LeadershipListeners, ReplicaRole};
 use crate::broker::partition::{Committer, DirSync, Partition, PartitionHandle, Partitions};
@@ -60,6 +61,8 @@ pub struct LogDirs {
     /// Why the broker cannot continue.
     fault: watch::Sender<Option<String>>,
     assignments: Arc<DirAssignments>,
+    /// Where replicas that this broker does not have yet should be created.
+    pub requested: Mutex<RequestedDirs>,
 }
 
 impl LogDirs {
@@ -81,6 +84,7 @@ impl LogDirs {
             failed: Mutex::default(),
             changed: Notify::new(),
             fault: watch::Sender::default(),
+            requested: Mutex::default(),
         })
     }
 
@@ -126,12 +130,14 @@ impl LogDirs {
         self.opened.iter().filter(is_cordoned).map(|dir| dir.id).collect()
     }
 
-    /// Returns the directory for a new log: the one that the controller assigned, or else the uncordoned one with the
-    /// fewest logs. A full directory is chosen last.
-    pub fn choose(&self, registration: &PartitionRegistration) -> &BrokerDir {
+    /// Returns the directory for a new log: the one that was requested for it, the one that the controller assigned, or
+    /// else the uncordoned one with the fewest logs. A full directory is chosen last.
+    pub fn choose(&self, partition: &TopicPartition, registration: &PartitionRegistration) -> &BrokerDir {
         let assigned = registration.directory(self.broker.node_id);
+        let requested = self.requested.lock().take(partition).filter(|id| !self.cordoned().contains(id));
         self.online()
-            .find(|dir| dir.is_assigned(assigned))
+            .find(|dir| Some(dir.id) == requested && !dir.dir.is_full())
+            .or_else(|| self.online().find(|dir| dir.is_assigned(assigned)))
             .or_else(|| {
                 let cordoned = self.cordoned();
                 let open = self.online().filter(|dir| !cordoned.contains(&dir.id));

@@ -47,7 +47,7 @@ impl Reconciler {
         'topics: for partitions in new.chunk_by(|a, b| a.0 == b.0) {
             let config = TopicSettings::resolve(layers, image, &partitions[0].1.topic).log;
             for (id, name, registration) in partitions {
-                let dir = self.log_dirs.choose(registration);
+                let dir = self.log_dirs.choose(name, registration);
                 let Ok(log) = dir.dir.create_log_without_id(name, config.clone(), clock::now()) else {
                     self.postponed.insert((*id, name.partition), dir.id);
                     break 'topics;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_commit_log::names::{NAME_BYTES_MAX, suffixed_dir};
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{ErrorCode, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
@@ -28,7 +28,8 @@ pub async fn handle(
     let mut results = Vec::new();
     for (topic_name, targets) in repeats::merge(targets, repeats::keep_last) {
         let partitions = targets.into_iter().map(|(partition_index, to)| {
-            let started = to.and_then(|to| start(broker, &topic_name, partition_index, to));
+            let partition = TopicPartition::new(topic_name.as_str(), partition_index);
+            let started = check_name(&partition).and(to).and_then(|to| start(broker, partition, to));
             let error_code = started.err().unwrap_or(ErrorCode::None).code();
             AlterReplicaLogDirPartitionResult { partition_index, error_code }
         });
@@ -53,20 +54,38 @@ fn directory(broker: &Broker, path: &Str) -> Result<Uuid, ErrorCode> {
     if broker.log_dirs.has_failed(dir.id) { Err(ErrorCode::KafkaStorageError) } else { Ok(dir.id) }
 }
 
-/// Starts moving a partition to the log directory `to`, or cancels its move if it is already stored there.
+/// Errors: INVALID_TOPIC_EXCEPTION if the name of the future replica's directory would be too long.
+fn check_name(partition: &TopicPartition) -> Result<(), ErrorCode> {
+    match suffixed_dir(partition, 0, "-future").len() > NAME_BYTES_MAX {
+        true => Err(ErrorCode::InvalidTopicException),
+        false => Ok(()),
+    }
+}
+
+/// Starts moving a partition to the log directory `to`, or cancels its move if it is already stored there. If this
+/// broker has no such replica yet, the request fails, but a later replica is created in `to`.
 ///
-/// Errors: UNKNOWN_TOPIC_OR_PARTITION, REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, INVALID_REPLICA_ASSIGNMENT, and
-/// INVALID_TOPIC_EXCEPTION if the name of the future replica's directory would be too long.
-fn start(broker: &Arc<Broker>, topic: &str, partition: i32, to: Uuid) -> Result<(), ErrorCode> {
-    let handle = broker.partitions.by_name(topic, partition).map_err(|error| match error {
-        ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
-        error => error,
-    })?;
+/// Errors: UNKNOWN_TOPIC_OR_PARTITION, REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR and INVALID_REPLICA_ASSIGNMENT.
+fn start(broker: &Arc<Broker>, partition: TopicPartition, to: Uuid) -> Result<(), ErrorCode> {
+    let handle = match broker.partitions.by_name(&partition.topic, partition.partition) {
+        Ok(handle) => handle,
+        Err(ErrorCode::KafkaStorageError) => return Err(ErrorCode::KafkaStorageError),
+        Err(_) if broker.log_dirs.cordoned().contains(&to) => {
+            return Err(ErrorCode::InvalidReplicaAssignment);
+        }
+        Err(error) => {
+            broker.log_dirs.requested.lock().insert(partition, to);
+            return Err(if error == ErrorCode::NotLeaderOrFollower {
+                ErrorCode::ReplicaNotAvailable
+            } else {
+                error
+            });
+        }
+    };
+    // An earlier request may have arrived while the log was being created.
+    broker.log_dirs.requested.lock().take(&partition);
     if handle.view().is_offline() {
         return Err(ErrorCode::KafkaStorageError);
-    }
-    if suffixed_dir(&handle.name, 0, "-future").len() > NAME_BYTES_MAX {
-        return Err(ErrorCode::InvalidTopicException);
     }
     let is_moving_there = || {
         let running = broker.log_dir_moves.running();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::features::METADATA_VERSION;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_cluster::{
@@ -72,6 +73,18 @@ fn describe_controllers(
     context: &RequestContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
+    // The list would be empty, and a client would retry for ever. A controller without metadata knows no version yet.
+    if image.features.level(METADATA_VERSION) > 0
+        && !image.metadata_version().supports_controller_registration()
+    {
+        let message = "Direct-to-controller communication is not supported with the current MetadataVersion. It needs \
+                       metadata.version 3.7-IV0 or later; connect to a broker instead.";
+        return DescribeClusterResponse {
+            error_code: ErrorCode::UnsupportedVersion.code(),
+            error_message: Some(message.into()),
+            ..Default::default()
+        };
+    }
     if let Err(error_response) = check_type(request, context, CONTROLLERS) {
         return error_response;
     }

@@ -72,7 +72,8 @@ fn describe(broker: &Broker, dir: &BrokerDir, wanted: Option<&Wanted<'_>>) -> De
             .collect(),
         total_bytes: total_bytes as i64,
         usable_bytes: usable_bytes as i64,
-        is_cordoned: broker.log_dirs.cordoned().contains(&dir.id),
+        is_cordoned: broker.image().metadata_version().supports_cordoned_directories()
+            && broker.log_dirs.cordoned().contains(&dir.id),
     }
 }
 

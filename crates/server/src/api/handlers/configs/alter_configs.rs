@@ -46,7 +46,9 @@ pub mod at_controller {
         mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
         let broker = node.broker();
-        let objections = Objections::to::<AlterConfigsRequest>(node, context, &request.resources).await;
+        let objections = Objections::to::<AlterConfigsRequest>(node, context, &request.resources)
+            .await
+            .at_controller::<AlterConfigsRequest>(node, context, &request.resources);
         // A Kafka controller is more lenient than a broker: a key may be repeated, and null deletes it.
         for resource in &mut request.resources {
             keep_last_of_each_key(&mut resource.configs, |config| &config.name);

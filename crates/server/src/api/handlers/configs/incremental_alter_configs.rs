@@ -75,8 +75,9 @@ pub mod at_controller {
         mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         let broker = node.broker();
-        let objections =
-            Objections::to::<IncrementalAlterConfigsRequest>(node, context, &request.resources).await;
+        let objections = Objections::to::<IncrementalAlterConfigsRequest>(node, context, &request.resources)
+            .await
+            .at_controller::<IncrementalAlterConfigsRequest>(node, context, &request.resources);
         // A Kafka controller is more lenient than a broker: loggers and keys may be repeated, and setting null deletes.
         let is_logger =
             |it: &mut AlterConfigsResource| it.resource_type == ConfigResourceType::BrokerLogger as i8;
@@ -378,7 +379,9 @@ fn alter_loggers(
     for config in &resource.configs {
         let name: &str = &config.name;
         if !log_levels::exists(name) {
-            return Err((ErrorCode::InvalidConfig, format!("Logger {name} does not exist!")));
+            let known: Vec<_> = log_levels::all().into_iter().map(|(logger, _)| logger).collect();
+            let message = format!("Logger {name} does not exist! The loggers are {}.", known.join(", "));
+            return Err((ErrorCode::InvalidConfig, message));
         }
         match AlterOperation::from_number(config.config_operation) {
             Some(AlterOperation::Set) => {

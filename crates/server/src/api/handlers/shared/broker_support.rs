@@ -14,7 +14,7 @@ use ottla_auth::acl::Operation;
 use ottla_metadata::configs::ConfigMap;
 use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::configs::pauses::{self, Pause};
-use ottla_metadata::{BrokerRegistration, ConfigResource, group_key, mirrors};
+use ottla_metadata::{BrokerRegistration, ConfigResource, broker_key, group_key, mirrors};
 use ottla_model::{ConfigResourceType, NodeId};
 use ottla_protocol::PrivateKey;
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork, Security};
@@ -93,6 +93,43 @@ impl Objections {
             objections.push((restricted, message));
         }
         Self(objections)
+    }
+
+    /// Also objects to new entries of `cordoned.log.dirs` in a request that a client has sent to this controller. Only the
+    /// broker can check its paths.
+    pub fn at_controller<R: ConfigChanges>(
+        mut self,
+        node: &Node,
+        context: &RequestContext,
+        resources: &[R::Resource],
+    ) -> Self {
+        const CORDONED: &str = broker_key!("cordoned.log.dirs").name();
+        let image = node.image();
+        let access = Access::new(node.broker(), context).quiet();
+        // The controller has another error for an older version, and for a sender without the right.
+        if context.is_forwarded
+            || !image.metadata_version().supports_cordoned_directories()
+            || !access.allows_cluster(Operation::AlterConfigs)
+        {
+            return self;
+        }
+        let entries = |list: &str| -> BTreeSet<String> {
+            list.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+        };
+        let adds_entry = |resource: &&R::Resource| {
+            let (kind, name) = R::key(resource);
+            let known = image.configs.of(&ConfigResource::new(ConfigResourceType::Broker, &name));
+            let known = entries(known.get(CORDONED).map_or("", |value| value));
+            let mut lists = R::values(resource).chain(R::appended(resource));
+            kind == ConfigResourceType::Broker as i8
+                && lists.any(|(name, list)| name == CORDONED && !entries(list).is_subset(&known))
+        };
+        let message = format!(
+            "When updating {CORDONED} via controllers, entries can only be removed, because a controller cannot check a \
+             broker's paths. Send the request to that broker."
+        );
+        self.0.push((resources.iter().filter(adds_entry).map(R::key).collect(), message));
+        self
     }
 
     /// Returns why a resource's configs must not be set.

@@ -15,6 +15,9 @@ use crate::api::handlers::shared::repeats;
 use crate::api::{audit, mutation_quota};
 use crate::roles::Node;
 
+/// The first version whose clients know TOPIC_DELETION_DISABLED.
+const DELETION_DISABLED_VERSION: i16 = 3;
+
 pub async fn handle(
     node: &Node,
     context: &RequestContext,
@@ -35,6 +38,13 @@ pub async fn handle(
             audit::changed(context, format_args!("deleted topic {name} with id {}", topic.topic_id));
         }
         response.throttle_time_ms = throttle_time_ms;
+        if context.api_version < DELETION_DISABLED_VERSION {
+            let disabled = response
+                .responses
+                .iter_mut()
+                .filter(|it| it.error_code == ErrorCode::TopicDeletionDisabled.code());
+            disabled.for_each(|topic| topic.error_code = ErrorCode::InvalidRequest.code());
+        }
         response.responses.extend(denied);
         response
     });
