@@ -36,6 +36,7 @@ mod lost_quorum;
 mod maintenance;
 mod mirrors;
 mod node;
+mod old_releases;
 mod pauses;
 mod platforms;
 mod preflight;

@@ -7,7 +7,7 @@ use ottla_client::Admin;
 use ottla_client::admin::{FeatureUpdate, UpgradeType};
 use ottla_client::blocking::block_on;
 use ottla_client::model::NodeId;
-use ottla_metadata::features::{self, METADATA_VERSION, MetadataVersion};
+use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION, MetadataVersion};
 
 use super::options::{Exit, Outcome, parsed};
 use super::{java, releases, session};
@@ -106,7 +106,12 @@ pub fn run(words: &[String]) -> Outcome {
     match command {
         Command::Describe { node_id } => describe(&connect()?, node_id),
         Command::Upgrade(levels) => {
-            update(&connect()?, "upgrade", levels.updates(UpgradeType::Upgrade)?, levels.dry_run)
+            let admin = connect()?;
+            let mut updates = levels.updates(UpgradeType::Upgrade)?;
+            if levels.release_version.is_some() {
+                keep_static_quorum(&admin, &mut updates)?;
+            }
+            update(&admin, "upgrade", updates, levels.dry_run)
         }
         Command::Downgrade { levels, lossy } => {
             update(&connect()?, "downgrade", levels.updates(downgrade(lossy))?, levels.dry_run)
@@ -210,6 +215,20 @@ fn updates(levels: Vec<(&str, i16)>, upgrade: UpgradeType) -> Outcome<Vec<Featur
         }
     }
     Ok(updates.into_values().collect())
+}
+
+/// Removes the update that would make a static quorum dynamic. That cannot be undone, and needs other configs.
+fn keep_static_quorum(admin: &Admin, updates: &mut Vec<FeatureUpdate>) -> Outcome {
+    let Some(at) = updates.iter().position(|update| update.feature == KRAFT_VERSION) else { return Ok(()) };
+    let features = block_on(admin.describe_features()).map_err(java::request_failed)?;
+    if !features.finalized.contains_key(KRAFT_VERSION) {
+        let level = updates.remove(at).level;
+        println!(
+            "{KRAFT_VERSION} stays 0, because the quorum is static. `upgrade --feature {KRAFT_VERSION}={level}` converts it \
+             to a dynamic one, which cannot be undone."
+        );
+    }
+    Ok(())
 }
 
 fn update(admin: &Admin, verb: &str, updates: Vec<FeatureUpdate>, dry_run: bool) -> Outcome {
