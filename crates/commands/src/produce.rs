@@ -60,7 +60,7 @@ pub struct Args {
     #[arg(short, long, value_name = "FILE", conflicts_with = "files")]
     lines: Option<PathBuf>,
     /// Read each line as a JSON object with key, value, headers, partition and timestamp, as `ottla consume --output
-    /// json` prints it
+    /// json` prints it. A key or value that is not a string is sent as its JSON text
     #[arg(long, conflicts_with_all = ["files", "key_separator", "null"])]
     json: bool,
     /// With --json, ignore each record's partition and choose one by its key, as for a topic with fewer partitions

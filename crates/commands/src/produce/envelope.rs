@@ -39,7 +39,8 @@ fn content(line: &[u8]) -> &[u8] {
 
 /// Parses a record. Text after the object is ignored, unless it could be another record.
 ///
-/// `is_json` says whether the key and the value may be any JSON value, which is then returned as its text.
+/// A key, a value or a header that is not a string or null is returned as its JSON text. `is_json` says whether that
+/// also applies to a string in the key and in the value.
 pub fn read(line: &[u8], is_json: [bool; 2]) -> Result<OwnedRecord> {
     let line = content(line);
     let (object, text) = match first_document(line) {
@@ -69,44 +70,51 @@ pub fn read(line: &[u8], is_json: [bool; 2]) -> Result<OwnedRecord> {
     let mut own_headers = Vec::new();
     let headers = object.get("headers").cloned().unwrap_or_else(|| Value::Array(Vec::new()));
     let Value::Array(headers) = headers else { return usage("headers: expected an array") };
-    for header in headers {
+    // The parsed values have their long numbers rounded.
+    let source = Json::parse(text)?;
+    let [key, value, header_sources] = source.fields(["key", "value", "headers"]);
+    for (header, source) in headers.into_iter().zip(header_sources.items()) {
         let Value::Object(header) = header else {
             return usage("headers: expected objects with key and value");
         };
-        let key = bytes(&header, "key")?.unwrap_or_default();
+        let key = bytes(&header, "key", source.field("key"))?.unwrap_or_default();
         let key = String::from_utf8(key).map_err(|_| Usage("headers: a key is not valid UTF-8".into()))?;
-        own_headers.push((key, bytes(&header, "value")?));
+        own_headers.push((key, bytes(&header, "value", source.field("value"))?));
     }
-    let part = |name: &str, is_json: bool| {
+    let part = |name: &str, source: Json<'_>, is_json: bool| {
         if !is_json {
-            return bytes(&object, name);
+            return bytes(&object, name, source);
         } else if object.contains_key(&format!("{name}_base64")) {
             return usage(format!(
                 "{name}_base64 cannot be encoded with a schema; write {name} as a JSON value"
             ));
         }
-        // The parsed value has its long numbers rounded.
-        Ok(Json::parse(text)?.field(name).given().map(|it| CompactJson::from(it).text().into()))
+        Ok(source.given().map(json_text))
     };
     Ok(OwnedRecord {
         partition,
         timestamp: number("timestamp")?.map(Millis),
-        key: part("key", is_json[0])?,
-        value: part("value", is_json[1])?,
+        key: part("key", key, is_json[0])?,
+        value: part("value", value, is_json[1])?,
         own_headers,
     })
 }
 
-/// Reads a field that is text, base64 or null.
-fn bytes(object: &Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>> {
+fn json_text(source: Json<'_>) -> Vec<u8> {
+    CompactJson::from(source).text().into()
+}
+
+/// Reads a field that is text, base64, null or another JSON value. `source` is the text of the field `name`.
+fn bytes(object: &Map<String, Value>, name: &str, source: Json<'_>) -> Result<Option<Vec<u8>>> {
     let encoded = format!("{name}_base64");
     match (object.get(name), object.get(&encoded)) {
         (None | Some(Value::Null), None | Some(Value::Null)) => Ok(None),
         (Some(Value::String(text)), None) => Ok(Some(text.clone().into_bytes())),
+        (Some(_), None) => Ok(Some(json_text(source))),
         (None, Some(Value::String(text))) => match STANDARD.decode(text) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) => usage(format!("{encoded}: {error}")),
         },
-        _ => usage(format!("expected {name} or {encoded}, as text or null")),
+        _ => usage(format!("expected either {name}, or {encoded} as text")),
     }
 }

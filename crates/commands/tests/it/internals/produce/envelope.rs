@@ -24,6 +24,19 @@ fn output_of_consume_is_parsed() {
 }
 
 #[test]
+fn part_that_is_not_a_string_is_its_json_text_with_all_digits() {
+    let line = br#"{"key": 7, "value": {"wei": 123456789012345678901234, "rate": 1.10, "note": "a b"},
+        "headers": [{"key": "text", "value": "1"}, {"key": "flags", "value": [true, null]}]}"#;
+    let expected = OwnedRecord {
+        key: Some(b"7".into()),
+        value: Some(br#"{"wei":123456789012345678901234,"rate":1.10,"note":"a b"}"#.into()),
+        own_headers: vec![("text".into(), Some(b"1".into())), ("flags".into(), Some(b"[true,null]".into()))],
+        ..OwnedRecord::default()
+    };
+    assert_eq!(read(line).unwrap(), expected);
+}
+
+#[test]
 fn errors_name_the_invalid_field() {
     let error = |line: &str| {
         let error = read(line.as_bytes()).unwrap_err();
@@ -34,7 +47,8 @@ fn errors_name_the_invalid_field() {
     assert!(error("{}, {}").starts_with("more than one JSON object"));
     assert!(error(r#"{"vaule":"x"}"#).starts_with("unknown field vaule; expected one of topic, "));
     assert!(error(r#"{"partition":-1}"#).starts_with("partition: -1"));
-    assert!(error(r#"{"value":7}"#).starts_with("expected value or value_base64"));
+    assert!(error(r#"{"value_base64":7}"#).starts_with("expected either value, or value_base64"));
+    assert!(error(r#"{"value":7,"value_base64":"Nw=="}"#).starts_with("expected either value"));
     assert!(error(r#"{"value_base64":"?"}"#).starts_with("value_base64: "));
     assert!(error(r#"{"headers":{}}"#).starts_with("headers: expected"));
 }
