@@ -5,6 +5,7 @@ mod encode;
 pub(crate) mod envelope;
 pub(crate) mod input;
 mod invalid;
+mod misreading;
 mod oldest;
 mod receipts;
 mod schedule;

@@ -41,6 +41,7 @@ mod pauses;
 mod platforms;
 mod preflight;
 mod processes;
+mod produce_notes;
 mod quorum;
 mod readable;
 mod reassign;

@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 
 use super::encode::Encoders;
 use super::input::{Input, OwnedRecord};
-use super::{Args, envelope};
+use super::{Args, envelope, misreading};
 use crate::exit::{Reported, Usage, with_hint};
 use crate::interrupt::Interrupt;
 use crate::progress;
@@ -66,28 +66,54 @@ impl Source {
             );
         }
         if !args.files.is_empty() {
-            return Box::new(args.files.into_iter().map(move |file| {
-                match interrupt.status() {
-                    Some(status) => Err(Reported(status).into()),
-                    None => read_file(&file, args.null.as_deref())
-                        .and_then(|read| encoded(read, &encoders, args.key.as_deref())),
-                }
-            }));
+            return Box::new(read_files(args, encoders, interrupt));
         }
         let mut input = Input::new(BufReader::new(interrupt.reader(stream)), args.delimiter.clone());
         let lines = std::iter::from_fn(move || input.next().context("read the input").transpose());
+        let mut needs_check = !args.json && args.delimiter.is_none();
         // A blank line is no JSON value, but it may stand for null.
         let skips_blank = args.json || (args.schema.is_some() && args.null.as_deref() != Some(""));
         Box::new(lines.zip(1_u64..).filter_map(move |(line, number)| match line {
             Ok(line) if skips_blank && envelope::is_blank(&line) => None,
-            Ok(line) => Some(read_line(&args, &encoders, line, number)),
+            Ok(line) => {
+                if needs_check && !envelope::is_blank(&line) {
+                    needs_check = false;
+                    check_first_line(&args, &line);
+                }
+                Some(read_line(&args, &encoders, line, number))
+            }
             Err(error) => Some(Err(interrupt.status().map_or(error, |status| Reported(status).into()))),
         }))
     }
 }
 
-fn read_file(file: &Path, null: Option<&str>) -> Result<Placed> {
-    let value = std::fs::read(file).map_err(|error| {
+/// Prints a note if the input does not seem to have a value on each line.
+fn check_first_line(args: &Args, line: &[u8]) {
+    let file = args.lines.as_deref().filter(|file| file.as_os_str() != "-");
+    if let Some(note) = misreading::of_first_line(line, &args.topic, file) {
+        note!("{note}");
+    }
+}
+
+/// Returns a record for each file of the arguments. The first file that seems to hold several records gets a note.
+fn read_files(args: Args, encoders: Encoders, interrupt: Interrupt) -> impl Iterator<Item = Result<Placed>> {
+    let mut has_noted = false;
+    args.files.into_iter().map(move |file| {
+        if let Some(status) = interrupt.status() {
+            return Err(Reported(status).into());
+        }
+        let value = read_file(&file)?;
+        if !has_noted && let Some(note) = misreading::of_whole_file(&value, &args.topic, &file) {
+            has_noted = true;
+            note!("{note}");
+        }
+        let record = OwnedRecord::of_line(value, None, args.null.as_deref());
+        encoded((file.display().to_string(), record), &encoders, args.key.as_deref())
+    })
+}
+
+fn read_file(file: &Path) -> Result<Vec<u8>> {
+    std::fs::read(file).map_err(|error| {
         let unread = Usage(format!("read {}: {error}", file.display()));
         match error.kind() {
             io::ErrorKind::NotFound => {
@@ -95,8 +121,7 @@ fn read_file(file: &Path, null: Option<&str>) -> Result<Placed> {
             }
             _ => unread.into(),
         }
-    })?;
-    Ok((file.display().to_string(), OwnedRecord::of_line(value, None, null)))
+    })
 }
 
 fn read_line(args: &Args, encoders: &Encoders, line: Vec<u8>, number: u64) -> Result<Placed> {
