@@ -1,12 +1,19 @@
-//! The text of a schema file: its line endings, and the format that it is written in.
+//! The text of a schema file: its line endings, the format that it is written in, and a registry's envelope around it.
 
-use ottla_schemas::Format;
-use serde_json::Value;
+use ottla_schemas::store::{Definition, StoreError};
+use ottla_schemas::{Format, Json};
+use serde_json::{Deserializer, Value};
 
 /// The keywords that only JSON Schema has at the top of a schema.
 const JSON_KEYWORDS: &str = "$schema $id $ref $defs definitions properties additionalProperties patternProperties \
     required title oneOf anyOf allOf not const enum pattern format minLength maxLength minimum maximum \
     minItems maxItems";
+/// The other keywords of JSON Schema, besides `id`, which is more often a field of data.
+const OTHER_KEYWORDS: &str = "type description default examples $comment $anchor $dynamicRef $dynamicAnchor \
+    $recursiveRef $recursiveAnchor $vocabulary items prefixItems additionalItems unevaluatedItems contains minContains \
+    maxContains uniqueItems propertyNames unevaluatedProperties minProperties maxProperties dependencies \
+    dependentRequired dependentSchemas if then else multipleOf exclusiveMinimum exclusiveMaximum contentEncoding \
+    contentMediaType contentSchema readOnly writeOnly deprecated";
 const AVRO_TYPES: [&str; 10] =
     ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 
@@ -30,6 +37,49 @@ pub fn format_of(extension: &str, text: &str) -> Option<Format> {
         Err(_) if text.contains("\"fields\"") || text.contains("\"symbols\"") => Some(Format::Avro),
         Err(_) => Some(Format::Json),
     }
+}
+
+/// Returns the schema inside a registry's request or response, or inside the JSON of `ottla schemas describe`. Returns
+/// `None` for any other text. As a JSON Schema, such an envelope would be valid and accept everything.
+pub fn enveloped(text: &str) -> Option<Result<Definition, StoreError>> {
+    let object = leading_object(text)?;
+    object.field("schema").as_str()?;
+    // These are the names that `ottla schemas describe` uses.
+    let [kind, rule_set] = object.fields(["type", "rule_set"]).map(Json::given);
+    let format = match kind {
+        Some(name) => Some(Format::from_name(&name.as_str()?)?),
+        None => None,
+    };
+    if has_keyword(object, JSON_KEYWORDS) {
+        return None;
+    }
+    Some(Definition::read(object).map(|read| Definition {
+        format: format.unwrap_or(read.format),
+        rule_set: rule_set.map(Into::into).or(read.rule_set.clone()),
+        ..read
+    }))
+}
+
+/// Returns whether the text is a JSON object with fields, of which none is a keyword of Avro or JSON Schema. That is
+/// usually a record, or a registry's error.
+pub fn lacks_keywords(text: &str) -> bool {
+    leading_object(text).is_some_and(|object| {
+        object.members().next().is_some()
+            && !has_keyword(object, JSON_KEYWORDS)
+            && !has_keyword(object, OTHER_KEYWORDS)
+    })
+}
+
+fn has_keyword(object: Json<'_>, keywords: &str) -> bool {
+    object.members().any(|(name, _)| keywords.split_whitespace().any(|keyword| keyword == name))
+}
+
+/// Returns the JSON object with which the text starts. The text after it was often copied along from a terminal.
+fn leading_object(text: &str) -> Option<Json<'_>> {
+    let start = after_comments(text);
+    let mut documents = Deserializer::from_str(start).into_iter::<Value>();
+    documents.next()?.ok()?;
+    Json::parse(&start.as_bytes()[..documents.byte_offset()]).ok().filter(|it| it.is_object())
 }
 
 /// Skips the comments at the start, and the fence of a text that was copied from Markdown.
@@ -82,5 +132,25 @@ mod tests {
         ] {
             assert_eq!(format_of(extension, text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn envelope_is_told_from_a_schema_that_has_a_field_named_schema() {
+        let read = |text| enveloped(text).map(|it| it.map(|it| (it.format, it.text.to_string())).ok());
+        let avro = Some(Some((Format::Avro, "\"int\"".to_owned())));
+        assert_eq!(read(r#"{"subject":"s","version":1,"id":1,"schema":"\"int\""}%"#), avro);
+        assert_eq!(read(r#"{"schema":"{}","type":"JSON"}"#), Some(Some((Format::Json, "{}".to_owned()))));
+        assert_eq!(read(r#"{"schema":"<a/>","schemaType":"XML"}"#), Some(None));
+        for schema in [r#"{"schema":"a","type":"object"}"#, r#"{"schema":"a","properties":{}}"#, "{}", "["] {
+            assert_eq!(read(schema), None, "{schema}");
+        }
+    }
+
+    #[test]
+    fn only_an_object_with_fields_but_no_keyword_lacks_keywords() {
+        assert!([r#"{"id":1}"#, r#"{"error_code":40401,"message":"x"}"#].into_iter().all(lacks_keywords));
+        let schemas =
+            ["{}", "true", r#"{"items":{}}"#, r#"{"$ref":"a"}"#, r#"{"type":"int"}"#, "message A {}"];
+        assert!(!schemas.into_iter().any(lacks_keywords));
     }
 }

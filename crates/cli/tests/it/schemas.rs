@@ -207,6 +207,28 @@ fn files_as_people_save_them_give_the_same_schema() {
 }
 
 #[test]
+fn saved_response_gives_the_schema_inside_it_and_data_is_no_schema() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.register_orders("");
+    for (kind, _) in FORMATS {
+        let id = shell.json(&format!("ottla schemas describe {kind}-value"))["id"].take();
+        let response = get(&shell.url, &format!("/subjects/{kind}-value/versions/1"));
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        shell.write("saved.json", body);
+        shell.write("windows.avsc", format!("\u{feff}{}  \r\n", body.replacen(',', ", \r\n", 1)));
+        shell.prints(&format!("ottla schemas describe {kind}-value --output json > described.json"));
+        for file in ["saved.json", "windows.avsc", "described.json"] {
+            assert_eq!(shell.json(&format!("ottla schemas register {kind}-copy {file}"))["id"], id, "{file}");
+        }
+        shell.fails(&format!("ottla schemas check {kind}-value saved.json"), 0, &["note: ", "is compatible"]);
+    }
+    shell.write("error.json", r#"{"error_code":40401,"message":"Subject 's' not found."}"#);
+    shell.fails("ottla schemas register json-copy error.json", 2, &["has no keyword", "--type json"]);
+    shell.prints("ottla schemas register anything error.json --type json");
+}
+
+#[test]
 fn mistakes_name_their_cause_and_have_their_exit_code() {
     let broker = broker();
     let shell = Shell::on_topic(&broker, "_schemas");

@@ -15,7 +15,7 @@ pub struct SchemaFile {
     /// The subject; serializers use TOPIC-value and TOPIC-key
     #[arg(value_parser = super::subject)]
     pub subject: Subject,
-    /// The file with the schema; - is stdin
+    /// The file with the schema, or with a registry's response that contains it; - is stdin
     #[arg(required_unless_present = "file_option")]
     file: Option<PathBuf>,
     /// The same as FILE
@@ -66,25 +66,48 @@ impl SchemaFile {
         if text.trim().is_empty() {
             return usage(format!("{self} is empty"));
         }
-        let extension = self.path().and_then(|path| path.extension()?.to_str()).unwrap_or_default();
-        let format = match self.format.or_else(|| text::format_of(extension, &text)) {
-            Some(format) => format,
-            None => match client.latest(std::slice::from_ref(&self.subject))?.into_values().next() {
-                Some(latest) => latest.definition.format,
-                None => {
-                    return usage(format!(
-                        "{self} could be Avro or JSON Schema; add --type avro or --type json"
-                    ));
-                }
+        let definition = match text::enveloped(&text) {
+            Some(saved) => {
+                let saved = saved.map_err(|error| Usage(format!("{self}: {}", error.message)))?;
+                note!("{self} is a registry's request or response; the schema in its field `schema` is used");
+                Definition { format: self.format.unwrap_or(saved.format), ..saved }
+            }
+            None => Definition {
+                format: self.format_of(&text, client)?,
+                text: text.into(),
+                ..Definition::default()
             },
         };
-        let mut references = self.references.clone();
+        let is_replaced = |saved: &Reference| self.references.iter().any(|it| it.name == saved.name);
+        let kept = definition.references.iter().filter(|saved| !is_replaced(saved));
+        let mut references = Vec::from_iter(kept.chain(&self.references).cloned());
         // Not every registry resolves the version -1.
         for reference in references.iter_mut().filter(|it| it.version == -1) {
             let target = Subject::relative(&reference.subject, self.subject.context());
             reference.version = client.version(&target, Selector::Latest, Deleted::Hidden)?.version;
         }
-        Ok(Definition { format, text: text.into(), references: references.into(), ..Definition::default() })
+        Ok(Definition { references: references.into(), ..definition })
+    }
+
+    /// Returns the format that the option, the file or else the subject's latest version indicates.
+    fn format_of(&self, text: &str, client: &RegistryClient) -> Result<Format> {
+        if let Some(format) = self.format {
+            return Ok(format);
+        }
+        if text::lacks_keywords(text) {
+            return usage(format!(
+                "{self} has no keyword of Avro or JSON Schema; add --type json if it is a JSON Schema that accepts \
+                 everything"
+            ));
+        }
+        let extension = self.path().and_then(|path| path.extension()?.to_str()).unwrap_or_default();
+        if let Some(format) = text::format_of(extension, text) {
+            return Ok(format);
+        }
+        match client.latest(std::slice::from_ref(&self.subject))?.into_values().next() {
+            Some(latest) => Ok(latest.definition.format),
+            None => usage(format!("{self} could be Avro or JSON Schema; add --type avro or --type json")),
+        }
     }
 }
 

@@ -124,9 +124,16 @@ fn definition(params: &Params) -> Result<Definition, Failure> {
             Failure::invalid(format!("The reference {line:.200} is not NAME=SUBJECT:VERSION."))
         })
     });
+    let text = text::clean(params.required("schema", "Schema")?);
+    if text::enveloped(&text).is_some() {
+        return Err(Failure::invalid(
+            "This is a registry's request or response. Enter the schema in its field \"schema\", or pass the file to \
+             ottla schemas register.",
+        ));
+    }
     Ok(Definition {
         format: Format::from_name(params.get("type")).ok_or_else(|| Failure::missing("Type"))?,
-        text: text::clean(params.required("schema", "Schema")?).into(),
+        text: text.into(),
         references: references.collect::<Result<Vec<_>, _>>()?.into(),
         ..Definition::default()
     })

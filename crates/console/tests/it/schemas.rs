@@ -221,6 +221,9 @@ async fn schema_is_registered_only_if_it_is_valid_compatible_and_confirmed() {
         browser.fill(url, &[("subject", "t-value"), ("type", "AVRO"), ("schema", schema)]).await
     };
     check(&ORDER.replace("int", "boolean")).await.shows(409, "The schema is not compatible");
+    check(&json!({"id": 1, "schema": ORDER}).to_string())
+        .await
+        .shows(400, "a registry's request or response");
     check("{").await.shows(409, "Invalid schema: invalid JSON");
     let review = check(&ORDER.replace("int", "long")).await;
     assert!(
