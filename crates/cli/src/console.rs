@@ -10,7 +10,7 @@ use ottla_client::ClientConfig;
 use ottla_commands::connect::{self, Options};
 use ottla_commands::exit::usage;
 use ottla_commands::interrupt::Interrupt;
-use ottla_commands::registry_option::RegistryOption;
+use ottla_commands::registry_option::{Found, RegistryOption};
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_http::{Handler, HttpAddress, HttpListener};
 use ottla_registry_client::{RegistryClient, has_credentials, inherits_login};
@@ -99,6 +99,8 @@ pub fn run(args: &Args) -> Result<()> {
 
 impl Args {
     /// Returns the registry of the client config. All visitors read it with that config's credentials.
+    ///
+    /// Only a local console without logins falls back to the default registry, which other machines cannot reach.
     fn registry(&self, console: &ConsoleConfig) -> Result<Option<RegistryClient>> {
         let mut config = self.registry.apply(&console.client)?;
         let is_open = console.identity == Identity::Shared && !console.is_local();
@@ -111,7 +113,13 @@ impl Args {
         if !config.is_set("request.timeout.ms") {
             config.set("request.timeout.ms", REGISTRY_TIMEOUT.as_millis())?;
         }
-        Ok(RegistryClient::from_config(&config)?)
+        if console.identity != Identity::Shared || !console.is_local() {
+            return Ok(RegistryClient::from_config(&config)?);
+        }
+        Ok(match self.registry.find(&config)? {
+            Found::Registry(client) => Some(client),
+            Found::Missing(_) => None,
+        })
     }
 
     fn identity(&self, client: &ClientConfig) -> Result<Identity> {

@@ -70,6 +70,11 @@ impl RegistryOption {
     }
 }
 
+/// Notes that the value of the record at `place` is not decoded. `why` is the reason of [`Found::Missing`].
+pub fn note_missing(place: &str, why: &str) {
+    note!("the value of {place} has a schema id. Decoding it needs a registry, and {why}; {HINT}");
+}
+
 /// Returns whether a registry and the cluster of `config` report different ids. Not every registry reports one.
 pub fn is_foreign(registry: &RegistryClient, config: &ClientConfig) -> bool {
     registry.cluster_id().ok().flatten().is_some_and(|id| cluster_id(config).is_some_and(|own| *own != *id))

@@ -15,7 +15,7 @@ use super::format::Template;
 use super::search::Search;
 use crate::escape;
 use crate::print::labelled;
-use crate::registry_option::{Found, HINT};
+use crate::registry_option::{Found, note_missing};
 use crate::table::Format;
 
 /// Returns the parser of `--key-as` and `--value-as`.
@@ -84,13 +84,13 @@ impl Style {
 impl Layout {
     pub fn of(args: &Args, config: &ClientConfig) -> Result<Self> {
         let internal = args.topics.iter().filter(|it| InternalTopic::named(&it.topic).is_some()).count();
+        let prints_decoded = args.decode || args.pretty;
         let (registry, no_registry) = match () {
             () if internal == args.topics.len() => (None, None),
-            () if args.decode || args.pretty => match args.registry.find(config)? {
+            () if prints_decoded || args.search.reads_content() => match args.registry.find(config)? {
                 Found::Registry(client) => (Some(client), None),
                 Found::Missing(why) => (None, Some(why)),
             },
-            () if args.search.reads_content() => (args.registry.client(config)?, None),
             () => (None, None),
         };
         let mut searching = RecordDecoder::new(registry);
@@ -99,11 +99,11 @@ impl Layout {
         searching.numbers = decoder.numbers;
         Ok(Self {
             pretty: args.pretty.then(|| searching.clone()),
-            search: Search::new(&args.search, searching),
+            search: Search::new(&args.search, searching, no_registry.clone()),
             style: Style::of(args, internal),
             decoder,
             null: args.null.clone(),
-            no_registry,
+            no_registry: no_registry.filter(|_| prints_decoded),
             has_warned: false,
         })
     }
@@ -114,10 +114,7 @@ impl Layout {
         let (mut reason, mut document) = (None, None);
         // Many integer keys begin like a schema id.
         if let Some(why) = self.no_registry.take_if(|_| Source::from(record).schemas()[1].is_some()) {
-            note!(
-                "the value of {} has a schema id. Decoding it needs a registry, and {why}; {HINT}",
-                place()
-            );
+            note_missing(&place(), &why);
         }
         if let Some(decoder) = &self.pretty {
             let source = Source::from(record);

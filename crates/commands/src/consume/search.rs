@@ -57,8 +57,9 @@ pub struct Search {
 }
 
 impl Search {
-    pub fn new(options: &SearchOptions, parts: RecordDecoder) -> Self {
-        let decoder = Decoder { parts, has_remarked: false };
+    /// `no_registry` is the reason why `parts` has no registry.
+    pub fn new(options: &SearchOptions, parts: RecordDecoder, no_registry: Option<String>) -> Self {
+        let decoder = Decoder { parts, no_registry, has_remarked: false };
         Self { filter: options.filter(), fields: options.fields.clone(), decoder }
     }
 
@@ -108,6 +109,7 @@ impl Search {
 /// Decodes for a search, and reports the first part that is searched as bytes although it is encoded.
 struct Decoder {
     parts: RecordDecoder,
+    no_registry: Option<String>,
     has_remarked: bool,
 }
 
@@ -125,7 +127,8 @@ impl Decoder {
             ),
             // Many integer keys begin like a schema id.
             Decoded::Raw if part == Part::Value && source.schemas()[1].is_some() => {
-                note!("the value of {} has a schema id; to decode it, {}", place(), registry_option::HINT);
+                let Some(why) = &self.no_registry else { return Ok(decoded) };
+                registry_option::note_missing(&place(), why);
             }
             _ => return Ok(decoded),
         }

@@ -75,6 +75,17 @@ fn default_registry() -> Result<()> {
         echo '"int"' | "$ottla" schemas register t-value - > /dev/null
         "$ottla" produce t --create --schema t-value --value 7
         "$ottla" consume t --until-end --decode | grep -o '"value":7'
+        echo '{"type":"record","name":"Payment","fields":[{"name":"cents","type":"int"}]}' > pay.avsc
+        "$ottla" schemas register pay-value pay.avsc > /dev/null
+        "$ottla" produce pay --create --schema pay-value --value '{"cents":1}' --value '{"cents":2}'
+        "$ottla" consume pay --until-end --where cents=2 -f 'offset %o\n'
+        "$ottla" consume pay --until-end --contains '"cents":1' -f 'offset %o\n'
+        "$ottla" consume pay --until-end --fields cents
+        "$ottla" console > console &
+        until [ -s console ]; do sleep 0.1; done
+        exec 3<> /dev/tcp/127.0.0.1/9405
+        printf 'GET /schemas HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3
+        grep -o '>pay-value<' <&3
         "$ottla" produce t --create --schema t-value --value 7 -b localhost:9192 || echo rejected
         "$ottla" schemas delete t-value --yes -b localhost:9192 || echo rejected
         "$ottla" schemas list --output json | grep -c t-value"#;
@@ -83,7 +94,8 @@ fn default_registry() -> Result<()> {
     shell.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", SCRIPT]);
     shell.arg(artifacts::ottla_binary()?.canonicalize()?).current_dir(home.path()).env("TMPDIR", home.path());
     let output = process::output(shell, LIMIT)?;
-    ensure!(output.stdout == b"\"value\":7\nrejected\nrejected\n1\n", "{output:?}");
+    let expected = b"\"value\":7\noffset 1\noffset 0\n1\n2\n>pay-value<\nrejected\nrejected\n1\n";
+    ensure!(output.stdout == expected, "{output:?}");
     Ok(())
 }
 
