@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_client::{ConsumerRecord, RecordRef};
 use ottla_registry_client::{Lookup, RegistryClient, RegistryError, SchemaCache};
 use ottla_schemas::store::Subject;
-use ottla_schemas::{Budget, CompactJson, Format, Framed, Part, SchemaKey};
+use ottla_schemas::{Budget, CompactJson, Format, Framed, Part, PayloadError, Schema, SchemaKey};
 use serde_json::{Map, Value};
 
 use crate::envelope::{self, Line};
@@ -18,6 +18,8 @@ use crate::internal_records::InternalTopic;
 pub const PARTS: [Part; 2] = [Part::Key, Part::Value];
 /// The field of a printed record that says why it was not decoded.
 pub const UNDECODABLE: &str = "undecodable";
+/// The size of the magic byte and the schema id in front of a payload.
+const ID_BYTES: usize = 5;
 
 /// The parts of a record that decoding reads.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +50,11 @@ impl<'a> Source<'a> {
     /// Returns a part if it names a schema.
     fn framed(&self, at: usize) -> Option<Framed<'a>> {
         Framed::parse(self.parts[at]?, self.headers[at]).filter(|it| !matches!(it.key, SchemaKey::Id(..0)))
+    }
+
+    /// Returns the bytes after a part's schema id, unless that is in a header.
+    fn after_id(&self, at: usize) -> Option<&'a [u8]> {
+        self.parts[at].filter(|_| self.headers[at].is_none())?.get(ID_BYTES..)
     }
 
     /// Returns the schemas that the key and the value name. Id 0 is left out, as that is how small numbers begin.
@@ -178,7 +185,7 @@ impl RecordDecoder {
         let failed =
             |reason: &dyn std::fmt::Display| Decoded::Failed(format!("schema {}: {reason}", framed.key));
         Ok(match schemas.get(framed.key, &subject(source.topic, PARTS[at]))? {
-            Lookup::Found(schema) => match schema.decode(&framed, &Budget::default()) {
+            Lookup::Found(schema) => match decode_framed(&schema, &framed, source.after_id(at)) {
                 Ok(value) => Decoded::Json(value, Some(schema.format())),
                 Err(error) => failed(&error),
             },
@@ -221,6 +228,22 @@ impl RecordDecoder {
             .extend((!reasons.is_empty()).then(|| (UNDECODABLE.to_owned(), reasons.join("; ").into())));
         Ok(line)
     }
+}
+
+/// Decodes a key or a value. If Protobuf fails, `after_id` is tried as the schema's first message, because
+/// `@kafkajs/confluent-schema-registry` writes no message indexes.
+///
+/// That cannot hide an invalid payload behind up to three indexes: their count reads as the field number 0.
+fn decode_framed(
+    schema: &Schema,
+    framed: &Framed<'_>,
+    after_id: Option<&[u8]>,
+) -> Result<CompactJson, PayloadError> {
+    let budget = Budget::default();
+    schema.decode(framed, &budget).or_else(|error| {
+        let bare = after_id.filter(|_| schema.format() == Format::Protobuf);
+        bare.and_then(|bytes| schema.decode(&Framed::bare(framed.key, bytes), &budget).ok()).ok_or(error)
+    })
 }
 
 /// Returns the subject that serializers use for a topic by default.

@@ -136,6 +136,35 @@ fn undecodable_records_are_printed_with_the_cause_but_an_outage_is_an_error() {
 }
 
 #[test]
+fn protobuf_without_message_indexes_is_decoded_as_the_first_message() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    let schema = "syntax = \"proto3\"; package shop;
+        message Payment { string item = 1; int32 cents = 2; double rate = 3; }
+        message Other { int32 n = 1; }";
+    let payment = |item: &str, cents: i32, rate: f64| json!({"item": item, "cents": cents, "rate": rate});
+    let cases = [
+        // These four were written by @kafkajs/confluent-schema-registry 4.1.0.
+        ("AAAAAAEKBHBlYXIQAw==", payment("pear", 3, 0.0)),
+        ("AAAAAAEQrAI=", payment("", 300, 0.0)),
+        ("AAAAAAEZAAAAAAAA4D8=", payment("", 0, 0.5)),
+        ("AAAAAAE=", payment("", 0, 0.0)),
+        // The index of the second message, and the index of a third one that does not exist.
+        ("AAAAAAECAggH", json!({"n": 7})),
+        ("AAAAAAECBAgH", json!("\0\0\0\0\u{1}\u{2}\u{4}\u{8}\u{7}")),
+    ];
+    shell.write("payment.proto", schema);
+    shell.write(
+        "lines",
+        cases.each_ref().map(|(bytes, _)| json!({"value_base64": bytes}).to_string()).join("\n"),
+    );
+    shell.prints("ottla schemas register t-value payment.proto; ottla topics create t -p 1");
+    shell.prints("ottla produce t --json < lines");
+    assert_eq!(shell.consumed("t -e --decode", "value"), Value::from_iter(cases.map(|(_, value)| value)));
+    shell.fails("ottla consume t -e --decode", 0, &["t-0 at offset 5", "no message with the indexes [2]"]);
+}
+
+#[test]
 fn numbers_are_printed_in_templates_and_json_and_other_lengths_as_they_are() {
     let broker = broker();
     let shell = Shell::on_topic(&broker, "_schemas");
