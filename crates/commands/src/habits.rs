@@ -13,7 +13,9 @@ use crate::{connect, help};
 const OWNERS_MAX: usize = 8;
 const PARTITIONS_TIP: &str = "write partitions after the topic, as in `ottla consume orders:0,3-5`";
 
-/// Commands of rpk, in the singular, and what to write instead. The first match counts.
+const PURGE: &str = "`ottla records delete TOPIC --before end`";
+
+/// Commands of rpk and other tools, in the singular, and what to write instead. The first match counts.
 const EQUIVALENTS: &[(&str, &str)] = &[
     ("broker", "`ottla cluster brokers`"),
     ("metadata", "`ottla cluster brokers` or `ottla topics describe`"),
@@ -28,6 +30,12 @@ const EQUIVALENTS: &[(&str, &str)] = &[
     ("topic alter", "`ottla topics set TOPIC NAME=VALUE` or `ottla topics grow TOPIC --partitions TOTAL`"),
     ("topic alter-config", "`ottla topics set TOPIC NAME=VALUE` or `ottla topics unset TOPIC NAME`"),
     ("topic describe-storage", "`ottla topics describe`"),
+    ("topic clear", PURGE),
+    ("topic empty", PURGE),
+    ("topic purge", PURGE),
+    ("topic truncate", PURGE),
+    ("record purge", PURGE),
+    ("purge", PURGE),
     ("topic trim", "`ottla records delete TOPIC --before OFFSET`"),
     ("topic trim-prefix", "`ottla records delete TOPIC --before OFFSET`"),
     ("group offset-delete", "`ottla groups delete-offsets`"),

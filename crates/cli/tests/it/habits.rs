@@ -45,6 +45,8 @@ fn words_that_mean_something_else_keep_that_meaning_and_get_a_hint() {
         ("-b {bootstrap} brokers", "tip: use `ottla cluster brokers`"),
         ("topic add-partitions t -n 1", "tip: use `ottla topics grow"),
         ("topic alter-config t --set a=b", "tip: use `ottla topics set"),
+        ("topics purge t", "tip: use `ottla records delete TOPIC --before end`"),
+        ("topic truncate t", "tip: use `ottla records delete TOPIC --before end`"),
         ("topics trim-prefix t", "tip: use `ottla records delete"),
     ] {
         remarks(&bootstrap, words, 2, hint);
