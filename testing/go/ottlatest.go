@@ -18,6 +18,8 @@ import (
 type Broker struct {
 	// BootstrapServers is what clients take for bootstrap.servers.
 	BootstrapServers string
+	// SchemaRegistryURL is the URL of the schema registry, or empty if the broker has none.
+	SchemaRegistryURL string
 
 	home    string
 	command *exec.Cmd
@@ -100,6 +102,9 @@ func Run(settings ...Option) (*Broker, error) {
 		case <-look.C:
 			if told, err := os.ReadFile(ready); err == nil {
 				broker.BootstrapServers = strings.TrimSpace(string(told))
+				if url, err := os.ReadFile(ready + ".registry"); err == nil {
+					broker.SchemaRegistryURL = strings.TrimSpace(string(url))
+				}
 				return broker, nil
 			}
 		}

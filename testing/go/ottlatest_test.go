@@ -2,6 +2,7 @@ package ottlatest
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,6 +43,17 @@ func TestRecordsComeBack(t *testing.T) {
 			}
 			return
 		}
+	}
+}
+
+func TestBrokerHasTheURLOfItsSchemaRegistry(t *testing.T) {
+	response, err := http.Get(Start(t).SchemaRegistryURL + "/subjects")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		t.Fatalf("the registry responded with %s", response.Status)
 	}
 }
 

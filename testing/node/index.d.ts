@@ -10,6 +10,8 @@ export interface BrokerOptions {
 export interface Broker {
   /** The value of `bootstrap.servers` for clients. */
   readonly bootstrapServers: string;
+  /** The URL of the schema registry, unless the broker has none. */
+  readonly schemaRegistryUrl?: string;
   /** Stops the broker and deletes its data. */
   stop(): Promise<void>;
 }

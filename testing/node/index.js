@@ -86,6 +86,9 @@ class Broker {
     }
     /** What clients take for bootstrap.servers. */
     this.bootstrapServers = fs.readFileSync(this.ready, "utf8").trim();
+    const registry = `${this.ready}.registry`;
+    /** The URL of the schema registry, unless the broker has none. */
+    this.schemaRegistryUrl = fs.existsSync(registry) ? fs.readFileSync(registry, "utf8").trim() : undefined;
   }
 
   async fail(reason) {

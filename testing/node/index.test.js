@@ -34,6 +34,13 @@ test("records come back", async (t) => {
   assert.equal(fs.existsSync(broker.home), false);
 });
 
+test("a broker has the URL of its schema registry", async (t) => {
+  const broker = await startBroker();
+  t.after(() => broker.stop());
+  const response = await fetch(`${broker.schemaRegistryUrl}/subjects`);
+  assert.deepEqual(await response.json(), []);
+});
+
 test("a broker that nobody stops ends with its test", () => {
   const wrapper = JSON.stringify(require.resolve("./index.js"));
   const script = `require(${wrapper}).startBroker().then(({ home }) => console.log(home))`;

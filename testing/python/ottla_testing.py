@@ -48,6 +48,15 @@ def find_binary(binary=None):
     return found
 
 
+def _registry_url(ready_file: str) -> Optional[str]:
+    """Returns the URL of the broker's schema registry, or None if it has none."""
+    try:
+        with open(f"{ready_file}.registry", encoding="utf-8") as file:
+            return file.read().strip()
+    except FileNotFoundError:
+        return None
+
+
 class Broker:
     """A broker that starts with `start()` or `with`, and ends with `stop()` or the block."""
 
@@ -56,6 +65,7 @@ class Broker:
         self.properties = dict(properties or {})
         self.ready_seconds = ready_seconds
         self.bootstrap_servers = None
+        self.schema_registry_url: Optional[str] = None
         self._process = None
         self._home = None
 
@@ -78,6 +88,7 @@ class Broker:
             time.sleep(0.005)
         with open(ready, encoding="utf-8") as file:
             self.bootstrap_servers = file.read().strip()
+        self.schema_registry_url = _registry_url(ready)
         return self
 
     def stop(self):

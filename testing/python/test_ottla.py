@@ -1,4 +1,5 @@
 import os
+import urllib.request
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -30,6 +31,14 @@ def test_brokers_are_others_and_end(ottla_broker, ottla_session_broker):
     home = broker._home
     broker.stop()
     assert len(metadata.topics) == 1 and not os.path.exists(home)
+
+
+def test_broker_has_the_url_of_its_schema_registry(ottla_broker: Broker) -> None:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"{ottla_broker.schema_registry_url}/subjects") as response:
+        assert response.read() == b"[]"
+    with Broker(properties={"schema.registry.listener": ""}) as without:
+        assert without.schema_registry_url is None
 
 
 def test_a_missing_program_is_named(monkeypatch, tmp_path):

@@ -1,7 +1,8 @@
 //! `ottla dev`: a node for development and for tests in any language.
 //!
 //! A test starts `ottla dev --ephemeral --port 0 --ready-file F --until-stdin-closes`, waits for F, reads
-//! `bootstrap.servers` from it, and later stops the process. Nothing is left behind, even if the test is killed.
+//! `bootstrap.servers` from it and the schema registry's URL from `F.registry`, and later stops the process. Nothing is
+//! left behind, even if the test is killed.
 
 use std::future::pending;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ pub struct Args {
     /// The data directory
     #[arg(long, value_name = "DIRECTORY", default_value = "ottla-dev")]
     data: PathBuf,
-    /// When the node is ready, write its bootstrap.servers to this file
+    /// When the node is ready, write its bootstrap.servers to this file, and its schema registry's URL to FILE.registry
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
     /// Stop when stdin is closed, for example because the test that started the node was killed
@@ -77,10 +78,10 @@ impl Security {
     }
 }
 
-/// Returns a directory next to the data directory, which as a log directory may contain only partitions.
-fn beside(data: &Path, suffix: &str) -> PathBuf {
+/// Returns a path with a suffix. The data directory has such neighbours because it may contain only partitions.
+fn beside(path: &Path, suffix: &str) -> PathBuf {
     // Collecting the components removes a trailing slash.
-    let mut name = data.components().collect::<PathBuf>().into_os_string();
+    let mut name = path.components().collect::<PathBuf>().into_os_string();
     name.push(suffix);
     name.into()
 }
@@ -146,7 +147,7 @@ pub fn run(args: &Args) -> Result<()> {
     overrides.extend(args.options.overrides.iter().cloned());
     if let Some(file) = &args.ready_file {
         // A file from an earlier run would signal readiness too soon.
-        let _ = fs::remove_file(file);
+        remove_ready_files(file);
     }
     let closed = args.until_stdin_closes.then(stdin_closed);
     let loopback = server::Loopback::of(None, &args.options.overrides);
@@ -163,6 +164,12 @@ pub fn run(args: &Args) -> Result<()> {
             });
         }
         if let Some(file) = &args.ready_file {
+            // A test that sees the ready file finds the other one too.
+            if let Some(registry) = &node.service_ports.registry {
+                let file = registry_file(file);
+                write_ready_file(registry.url(), &file)
+                    .with_context(|| format!("write {}", file.display()))?;
+            }
             write_ready_file(&bootstrap, file).with_context(|| format!("write {}", file.display()))?;
         }
         Ok(async {
@@ -174,7 +181,7 @@ pub fn run(args: &Args) -> Result<()> {
         })
     });
     if let Some(file) = &args.ready_file {
-        let _ = fs::remove_file(file);
+        remove_ready_files(file);
     }
     outcome
 }
@@ -220,12 +227,22 @@ fn stdin_closed() -> oneshot::Receiver<()> {
     closed
 }
 
+/// Returns the file for the registry's URL. Scripts take the whole ready file as the address, so that has nothing else.
+fn registry_file(ready_file: &Path) -> PathBuf {
+    beside(ready_file, ".registry")
+}
+
+fn remove_ready_files(ready_file: &Path) {
+    let _ = fs::remove_file(ready_file);
+    let _ = fs::remove_file(registry_file(ready_file));
+}
+
 /// Writes the file atomically, so that a reader never sees a part of it.
-fn write_ready_file(bootstrap: &str, file: &Path) -> Result<()> {
+fn write_ready_file(address: &str, file: &Path) -> Result<()> {
     // The temporary name derives from the file's, because other nodes may use the same directory.
     let mut unfinished = file.as_os_str().to_owned();
     unfinished.push(".unfinished");
-    fs::write(&unfinished, format!("{bootstrap}\n"))?;
+    fs::write(&unfinished, format!("{address}\n"))?;
     fs::rename(&unfinished, file)?;
     Ok(())
 }

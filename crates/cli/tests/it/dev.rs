@@ -19,6 +19,8 @@ fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
     node.wait_for("(CONTROLLER)");
     let address = until(|| std::fs::read_to_string(&ready).ok().filter(|text| !text.is_empty()));
     TcpStream::connect(address.trim()).expect("connect to what the file names");
+    let registry = std::fs::read_to_string(home.path().join("ready.registry")).unwrap();
+    assert!(crate::console::get(&registry, "/subjects").ends_with("\r\n\r\n[]"));
     assert!(node.log.contains("serving HTTP at http://127.0.0.1:"), "{}", node.log);
     let data = node.log.split_whitespace().find(|word| word.contains("ottla-dev-")).map(PathBuf::from);
     let data = data.expect("the log names the directory");

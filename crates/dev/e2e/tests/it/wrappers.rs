@@ -33,7 +33,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 fn pytest() -> Result<()> {
     let python = artifacts::python()?.display().to_string();
     let arguments = ["-m", "pytest", "-q", "-p", "ottla_testing", "-p", "no:cacheprovider"];
-    run("python", &python, &arguments, "4 passed")
+    run("python", &python, &arguments, "5 passed")
 }
 
 fn junit() -> Result<()> {
@@ -42,7 +42,7 @@ fn junit() -> Result<()> {
     let console = "org.junit.platform.console.ConsoleLauncher";
     let arguments =
         ["-cp", &class_path, console, "execute", "--disable-banner", "--scan-classpath", &classes];
-    run("java", "java", &arguments, "6 tests successful")
+    run("java", "java", &arguments, "7 tests successful")
 }
 
 fn go() -> Result<()> {
@@ -51,7 +51,7 @@ fn go() -> Result<()> {
 
 fn node() -> Result<()> {
     let home = artifacts::node_wrapper()?.display().to_string();
-    run("node", "node", &["--test", &home], "# pass 4")
+    run("node", "node", &["--test", &home], "# pass 5")
 }
 
 /// A broker must exit and delete its data when its test is killed and cannot stop it.

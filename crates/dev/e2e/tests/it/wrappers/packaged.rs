@@ -67,7 +67,7 @@ pub fn wheel() -> Result<()> {
          cp $WRAPPERS/python/test_ottla.py .; env/bin/python -m pytest -q -k 'not missing_program'",
         python.display()
     );
-    run(&tests, "3 passed")
+    run(&tests, "4 passed")
 }
 
 pub fn npm() -> Result<()> {
@@ -86,10 +86,10 @@ pub fn npm() -> Result<()> {
         )?;
         anyhow::Ok(project)
     };
-    run(install("$PACKAGES/*.tgz")?.path(), &tests, "# pass 3")?;
+    run(install("$PACKAGES/*.tgz")?.path(), &tests, "# pass 4")?;
 
     let project = install("$PACKAGES/npm/*.tgz")?;
-    run(project.path(), &tests, "# pass 3")?;
+    run(project.path(), &tests, "# pass 4")?;
     run(project.path(), "node_modules/.bin/ottla --no-such-option || echo code $?", "code 2")?;
     let mut launcher = process::bound("node_modules/.bin/ottla");
     launcher.args("dev --ephemeral --port 0 --ready-file ready".split(' ')).current_dir(project.path());

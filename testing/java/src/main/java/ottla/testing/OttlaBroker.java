@@ -37,6 +37,7 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
     private Thread ending;
     private Path home;
     private String bootstrapServers;
+    private String schemaRegistryUrl;
 
     /** A broker that has a property, such as {@code num.partitions}. */
     public static OttlaBroker withProperty(String name, Object value) {
@@ -69,6 +70,14 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
         return bootstrapServers;
     }
 
+    /** Returns the value of schema.registry.url for serializers. */
+    public String schemaRegistryUrl() {
+        if (schemaRegistryUrl == null) {
+            throw new IllegalStateException("the broker does not run, or has no schema registry");
+        }
+        return schemaRegistryUrl;
+    }
+
     /** Starts the broker and waits until it can be used. */
     public OttlaBroker start() {
         String program = find(binary, System.getenv());
@@ -92,6 +101,8 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
                 }
             }
             bootstrapServers = Files.readString(ready).strip();
+            Path registry = home.resolve("ready.registry");
+            schemaRegistryUrl = Files.exists(registry) ? Files.readString(registry).strip() : null;
             return this;
         } catch (IOException error) {
             close();
@@ -132,6 +143,7 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
         process = null;
         home = null;
         bootstrapServers = null;
+        schemaRegistryUrl = null;
     }
 
     private File log() {

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
@@ -63,6 +65,13 @@ class OttlaBrokerTest {
             }
             assertEquals(1, records.count());
             assertEquals("one", records.iterator().next().value());
+        }
+    }
+
+    @Test
+    void brokerHasTheUrlOfItsSchemaRegistry() throws Exception {
+        try (var body = URI.create(own.schemaRegistryUrl() + "/subjects").toURL().openStream()) {
+            assertEquals("[]", new String(body.readAllBytes(), StandardCharsets.UTF_8));
         }
     }
 
