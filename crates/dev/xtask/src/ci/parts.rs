@@ -68,6 +68,7 @@ pub const PARTS: &[Part] = &[
     part("format", Both(Packages), &[&[Probe("rustfmt", "cargo fmt --version")]], format),
     part("shellcheck", Both(Packages), &[&[Program("shellcheck")]], shellcheck),
     part("ruff", Both(Packages), &[&[Program("ruff")]], ruff),
+    part("mypy", Both(Packages), &[&[Program("mypy")]], mypy),
     part("go-vet", Both(Packages), &[&[Program("go"), Program("gofmt")]], go_vet),
     part("javac", Both(Packages), &[&[Program("javac"), Program("mvn")]], javac),
     part("web-assets", Both(Packages), &[&[Program("biome"), Program("tsc")]], web_assets),
@@ -196,9 +197,20 @@ fn ruff() -> Result<()> {
             .args(check)
             .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry", "telemetry"])
             .args(["kubernetes", "iceberg", "pauses"])
+            .arg(command::root().join("packaging/python"))
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())
+}
+
+/// Checks the types of the wheel's own module. The test broker that it imports has no annotations.
+fn mypy() -> Result<()> {
+    run(Command::new("mypy")
+        .args(["--strict", "--allow-untyped-calls", "--follow-imports=silent", "--cache-dir"])
+        .arg(command::built("mypy"))
+        .arg("packaging/python")
+        .env("MYPYPATH", "testing/python")
+        .current_dir(command::root()))
 }
 
 fn go_vet() -> Result<()> {

@@ -1,4 +1,4 @@
-//! The wheel for pip: the binary as a script, so that the command starts no Python, and the test broker's module.
+//! The wheel for pip: the binary as a script, so that the command starts no Python, and the test broker's modules.
 
 use std::env::consts::ARCH;
 use std::fmt::Write;
@@ -22,6 +22,7 @@ pub fn build(contents: &Contents) -> Result<(String, Vec<u8>)> {
     let (mut tree, info) = (Tree::default(), format!("ottla-{version}.dist-info"));
     contents.add_program(&mut tree, &format!("ottla-{version}.data/scripts/ottla"));
     contents.add_licences(&mut tree, &format!("{info}/licenses"));
+    tree.file("ottla.py", source("packaging/python/ottla.py")?);
     tree.file("ottla_testing.py", source("testing/python/ottla_testing.py")?);
     let metadata = format!(
         "Metadata-Version: 2.4\nName: ottla\nVersion: {version}\nSummary: {SUMMARY}\nLicense-Expression: Apache-2.0\n\

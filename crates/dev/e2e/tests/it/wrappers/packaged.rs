@@ -58,9 +58,13 @@ pub fn wheel() -> Result<()> {
     let run = |script: &str, expected| run(project.path(), script, expected);
     run(&format!("{} check --strict $PACKAGES/*.whl", artifacts::twine()?.display()), "PASSED")?;
     run("python3 -m venv env; env/bin/pip install --no-index $PACKAGES/*.whl; env/bin/ottla -V", "\nottla ")?;
-    let without_pytest =
-        "import ottla_testing\nwith ottla_testing.Broker() as it: print(it.bootstrap_servers)";
-    run(&format!("env/bin/python -c '{without_pytest}'"), "127.0.0.1:")?;
+    for module in ["ottla", "ottla_testing"] {
+        let without_pytest =
+            format!("import {module}\nwith {module}.Broker() as it: print(it.bootstrap_servers)");
+        run(&format!("env/bin/python -c '{without_pytest}'"), "127.0.0.1:")?;
+    }
+    run("env/bin/python -m ottla topics --help", "Usage: ottla topics")?;
+    run("env/bin/python -m ottla --no-such-option || echo code $?", "code 2")?;
     // That test needs a machine without any binary.
     let tests = format!(
         "export PYTHONPATH=$({} -c 'import site; print(site.getsitepackages()[0])')
