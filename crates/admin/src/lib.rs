@@ -22,6 +22,7 @@ pub mod health_notes;
 pub mod internal_records;
 pub mod internal_topics;
 pub mod json;
+pub mod live_reset;
 pub mod load;
 pub mod login;
 pub mod mirror_topics;

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ottla_admin::live_reset::LiveReset;
 use ottla_admin::offsets::Leaderless;
-use ottla_admin::pause::{self, Pausable};
+use ottla_admin::pause::Pausable;
 use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::{groups, quantity};
@@ -24,9 +25,6 @@ use crate::plan_file::Plan;
 use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
-
-/// How long after `--wait` the pause of a live reset ends by itself.
-const COMMIT_TIME: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub struct Reset {
@@ -160,38 +158,32 @@ async fn reset_live(
     format: Format,
 ) -> Result<()> {
     let (mut interrupt, deadline) = (Interrupt::listen()?, deadline(args.wait));
-    // Their end distinguishes these entries from those of others, and resumes the group if this process is killed.
-    let end = pause::end_after(Some(args.wait.unwrap_or(WAIT).saturating_add(COMMIT_TIME)));
-    let own = pause::entries_of(admin, partitions, end.min(Millis::MAX + -1));
-    // A signal interrupts neither change, so that their outcomes are known.
-    let reset = async {
-        group.add(&own).await?;
-        let planned = async {
-            await_release(group, &args.group, &own, deadline).await?;
-            ResetPlan::of_running(admin, &args.group, partitions, to).await
-        };
-        let plan = tokio::select! {
+    let live = LiveReset::new(admin, group, &args.group, partitions, args.wait.unwrap_or(WAIT));
+    let planned = async {
+        await_release(group, &args.group, &live.entries, deadline).await?;
+        ResetPlan::of_running(admin, &args.group, partitions, to).await
+    };
+    // A signal interrupts only the wait, so that the outcome of each change is known.
+    let interruptible = async {
+        tokio::select! {
             biased;
             () = interrupt.received() => {
                 note!("stopped by a signal; no offset was changed");
-                return Err(Reported(interrupt.status().unwrap_or(1)).into());
+                Err(Reported(interrupt.status().unwrap_or(1)).into())
             }
-            plan = planned => plan?,
-        };
-        plan.commit(admin).await?;
-        anyhow::Ok(plan)
+            plan = planned => anyhow::Ok(plan?),
+        }
     };
-    let reset = reset.await;
-    let removed = pause::remove(admin, &args.group, &own).await;
-    let until = Timestamp(end.0).to_seconds();
-    let plan = reset.inspect_err(|_| {
-        if removed.is_err() {
+    let outcome = live.run(interruptible).await;
+    let until = Timestamp(live.end.0).to_seconds();
+    let plan = outcome.reset.inspect_err(|_| {
+        if outcome.resumed.is_err() {
             warning!("the partitions may stay paused until {until}");
         }
     })?;
     explain(&plan);
     print(&plan, format)?;
-    removed.with_context(|| format!("the offsets are reset, but stay paused until {until}"))
+    outcome.resumed.with_context(|| format!("the offsets are reset, but stay paused until {until}"))
 }
 
 fn print(plan: &ResetPlan, format: Format) -> Result<()> {
