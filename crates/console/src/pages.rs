@@ -15,6 +15,7 @@ pub mod group_changes;
 pub mod group_pauses;
 pub mod groups;
 mod lag;
+mod live_reset;
 mod load_notes;
 pub mod mirrors;
 pub mod overview;

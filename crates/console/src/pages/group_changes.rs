@@ -11,6 +11,7 @@ use ottla_model::TopicPartition;
 
 use super::group::find;
 use super::groups;
+use super::live_reset::{self, Pausing};
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
@@ -57,30 +58,53 @@ pub async fn reset(visit: &Visit) -> Outcome {
             Field::text("at", "Time, offset or number").placeholder("-2h, 2026-11-22 18:00, 120, -10").half(),
         );
     let change = async {
-        let (partitions, to) =
-            if visit.is_confirmed() { reviewed(visit)? } else { requested(visit, &known).await? };
-        let plan = ResetPlan::checked(admin, kind, id, &partitions, &to).await?;
-        let metadata = admin.metadata().await?;
-        let state =
-            plan.partitions.iter().map(|(of, reset)| (metadata.topic(&of.topic).map(|it| it.id), reset.old));
-        let basis = Fingerprint::basis(visit, Vec::from_iter(state))?;
         if !visit.is_confirmed() {
-            return review(visit, &plan, kind, &basis);
+            let (partitions, to) = requested(visit, &known).await?;
+            let (plan, pausing) = live_reset::plan(visit, kind, id, &partitions, &to).await?;
+            let basis = match pausing {
+                Pausing::Needed => basis(visit, plan.partitions.keys(), None).await?,
+                Pausing::Unneeded => basis(visit, plan.partitions.keys(), Some(&plan)).await?,
+            };
+            return review(visit, &plan, pausing, &basis);
         }
-        plan.commit(admin).await?;
+        let (partitions, to) = reviewed(visit)?;
+        if visit.params.has("live") {
+            basis(visit, &partitions, None).await?;
+            live_reset::apply(visit, id, &partitions, &to).await?;
+        } else {
+            let plan = ResetPlan::checked(admin, kind, id, &partitions, &to).await?;
+            basis(visit, &partitions, Some(&plan)).await?;
+            plan.commit(admin).await?;
+        }
         Reply::done(
             back.clone(),
-            format!("Reset the offsets of {}.", units::plural(plan.partitions.len(), "partition")),
+            format!("Reset the offsets of {}.", units::plural(partitions.len(), "partition")),
         )
     };
     let mut page = subpage(id, "Reset offsets");
     if listed.state != "Empty" && !visit.is_post {
-        page = page.with(Notice::new(
-            Tone::Warn,
-            "The group has members. Stop them, or pause the partitions, before you reset its offsets.",
-        ));
+        let advice = match kind {
+            GroupType::Share | GroupType::Streams => {
+                "The group has members. Stop them before you reset its offsets."
+            }
+            _ => "The group has members. The reset pauses their partitions for a moment.",
+        };
+        page = page.with(Notice::new(Tone::Warn, advice));
     }
     form.submit(page, change).await
+}
+
+/// Returns the value of the field `basis`, or fails if the submitted one differs. It covers the ids of the topics, and
+/// the current offsets of `plan`. Those of a running group keep changing, so its reset passes no plan.
+async fn basis(
+    visit: &Visit,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
+    plan: Option<&ResetPlan>,
+) -> Result<String, Failure> {
+    let metadata = visit.admin().metadata().await?;
+    let topics = Vec::from_iter(partitions.into_iter().map(|of| metadata.topic(&of.topic).map(|it| it.id)));
+    let offsets = plan.map(|plan| Vec::from_iter(plan.partitions.values().map(|reset| reset.old)));
+    Fingerprint::basis(visit, (topics, offsets))
 }
 
 /// Returns the partitions and the target that the form names.
@@ -118,7 +142,7 @@ async fn requested(
 }
 
 /// Shows a plan. Its offsets are passed on, so that the confirmation commits exactly these.
-fn review(visit: &Visit, plan: &ResetPlan, kind: GroupType, basis: &str) -> Outcome {
+fn review(visit: &Visit, plan: &ResetPlan, pausing: Pausing, basis: &str) -> Outcome {
     let entries =
         plan.partitions.iter().map(|(of, reset)| format!("{}:{}:{}", of.topic, of.partition, reset.new));
     let rows = plan.partitions.iter().take(REVIEWED_MAX).map(|(of, reset)| {
@@ -145,23 +169,26 @@ fn review(visit: &Visit, plan: &ResetPlan, kind: GroupType, basis: &str) -> Outc
     } else {
         "New offsets".into()
     };
-    let effect = match kind {
+    let effect = match plan.kind {
         GroupType::Share => {
             "The group gets every record from the new offsets on, even if it has accepted it before, and skips the earlier ones."
         }
         _ => "The group reads records again if an offset decreases, and skips records if it increases.",
     };
-    Form::review(visit, "Reset offsets", visit.url().with("csrf", ""))
+    let page = subpage(&plan.group, "Reset offsets");
+    let (page, button, live) = match pausing {
+        Pausing::Needed => (page.with(live_reset::notice(visit)), "Pause and reset", "yes"),
+        Pausing::Unneeded => (page, "Reset offsets", ""),
+    };
+    Form::review(visit, button, visit.url().with("csrf", ""))
         .dangerous()
         .hidden("plan", entries.collect::<Vec<_>>().join(","))
         .hidden("basis", basis)
+        .hidden("live", live)
         .text(effect)
         .fact("Group", Cell::code(&plan.group))
         .fact("Partitions", Cell::count(plan.partitions.len() as i64))
-        .confirm_on(
-            subpage(&plan.group, "Reset offsets"),
-            Some(Table::new("plan", title, &columns, rows.collect())),
-        )
+        .confirm_on(page, Some(Table::new("plan", title, &columns, rows.collect())))
 }
 
 /// Returns the partitions and offsets that [`review`] has shown.

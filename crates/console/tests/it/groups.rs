@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_admin::units;
+use ottla_admin::{pause, units};
 use ottla_client::admin::NewTopic;
 use ottla_client::protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, Topology,
@@ -34,6 +34,16 @@ async fn commit(world: &World, group: &str, offset: i64) {
         .commit_offsets(group, &[(TopicPartition::new("t", 0), Offset(offset).into())].into())
         .await
         .unwrap();
+}
+
+/// Returns a member of the group `g` that has read all records of `t`, and has committed none.
+async fn member_at_the_end(world: &World) -> Consumer {
+    let member = [("group.id", "g"), ("enable.auto.commit", "false"), ("heartbeat.interval.ms", "50")];
+    let config = member.iter().fold(world.client.clone(), |it, (name, value)| it.with(name, value).unwrap());
+    let mut consumer = Consumer::new(&config).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+    while consumer.next().await.unwrap().iter().all(|record| record.offset() != Offset(9)) {}
+    consumer
 }
 
 /// Checks the cells of each row up to its times, which vary.
@@ -131,7 +141,8 @@ async fn groups_of_every_type_are_listed_with_members_and_lag() {
         browser.get(&format!("/group/members?id={group}")).await.shows(200, "127.0.0.1 t: 0 1");
     }
     browser.get("/group/members?id=streams").await.shows(200, "Active tasks").shows(200, "thread");
-    browser.fill("/group/reset?id=classic", &[("to", "earliest")]).await.shows(400, "stop its members first");
+    browser.fill("/group/reset?id=classic", &[("to", "earliest")]).await.shows(200, "Pause and reset");
+    browser.fill("/group/reset?id=share", &[("to", "earliest")]).await.shows(400, "stop its members first");
     browser.fill("/group/delete?id=consumer", &[]).await.shows(400, "NON_EMPTY_GROUP");
 }
 
@@ -171,6 +182,46 @@ async fn reset_commits_the_reviewed_offsets_for_a_group_with_any_name() {
     }
     assert_eq!(browser.fill(&page.link("Delete group").unwrap(), &[]).await.rows().len(), 1);
     browser.get(&reset).await.shows(404, "does not exist");
+}
+
+#[tokio::test]
+async fn running_group_is_reset_with_one_form_and_keeps_only_its_other_pauses() {
+    let world = world().await;
+    world.topic("u", 1).await;
+    commit(&world, "g", 4).await;
+    let mut browser = world.console(|_| {});
+    browser.fill("/group/pause?id=g", &[("topic", "u")]).await.shows(200, "Paused.");
+    let mut consumer = member_at_the_end(&world).await;
+    let pauses = async || {
+        let entries = pause::entries(&world.admin, "g").await.unwrap();
+        Vec::from_iter(entries.iter().map(ToString::to_string))
+    };
+
+    let review = browser.fill("/group/reset?id=g", &[("to", "shift"), ("at", "-3")]).await;
+    assert_eq!(review.shows(200, "The group is running").rows(), ["t 0 4 1 -3"]);
+    assert_eq!(pauses().await, ["u"]);
+    // The group commits after the review, as a running one does.
+    consumer.commit().await.unwrap();
+    let (page, records) = tokio::join!(browser.submit(&review, &[]), consumer.next());
+    page.shows(200, "Reset the offsets of 1 partition.");
+    assert_eq!(records.unwrap().iter().next().unwrap().offset(), Offset(1));
+    assert_eq!(pauses().await, ["u"]);
+}
+
+#[tokio::test]
+async fn reset_of_a_running_group_that_fails_removes_its_pause() {
+    let world = world().await;
+    commit(&world, "g", 4).await;
+    let mut consumer = member_at_the_end(&world).await;
+
+    let mut browser = world.console(|_| {});
+    let review = browser.fill("/group/reset?id=g", &[("to", "earliest")]).await;
+    let _fault =
+        world.broker.inject(Fault::on(ApiKey::OffsetCommit).error(ErrorCode::GroupAuthorizationFailed));
+    let (page, records) = tokio::join!(browser.submit(&review, &[]), consumer.next());
+    page.shows(403, "Not permitted");
+    assert_eq!(records.unwrap().iter().next().unwrap().offset(), Offset(4));
+    assert_eq!(pause::entries(&world.admin, "g").await.unwrap(), []);
 }
 
 #[tokio::test]
