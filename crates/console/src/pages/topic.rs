@@ -63,7 +63,8 @@ impl Topic {
             .summary(topics::state(&reach, topic))
             .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
             .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
-            .button(Button::Danger, "Delete", self.url("/delete"));
+            .button(Button::Danger, "Delete", self.url("/delete"))
+            .button(Button::Danger, "Delete records", self.url("/delete-records"));
         let (configs, timing) =
             join(super::configs::values(visit, self.resource()), delivery::timing(visit, &self.name)).await;
         let page = cleanup(&configs).into_iter().chain(delivery::badge(timing)).fold(page, Page::summary);
@@ -166,8 +167,7 @@ pub async fn partitions(visit: &Visit) -> Outcome {
         .table(rows.collect(), empty)
         .change(visit, "Elect leaders", Url::new("/brokers/elect").with("topic", &topic.name))
         .change(visit, "Reassign all", Url::new("/reassignments/spread").with("topic", &topic.name))
-        .change(visit, "Change replication factor", topic.url("/replication"))
-        .change(visit, "Delete records", topic.url("/delete-records"));
+        .change(visit, "Change replication factor", topic.url("/replication"));
     Ok(page.with(list).live().into())
 }
 

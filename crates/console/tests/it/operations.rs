@@ -73,6 +73,10 @@ async fn only_the_reviewed_records_are_deleted() {
     for _ in 0..3 {
         world.send(Record::to("t").value("old")).await;
     }
+    for tab in ["", "/partitions", "/groups", "/configs"] {
+        let page = browser.get(&format!("/topics/t{tab}")).await;
+        assert_eq!(page.shows(200, "Delete Delete records").link("Delete records").as_deref(), Some(form));
+    }
     browser.fill(form, &[("before", "offset"), ("at", "4")]).await.shows(400, "past the end offset 3");
     browser.fill(form, &[("before", "time"), ("at", "-1d")]).await.shows(400, "no such records");
     browser
