@@ -37,7 +37,13 @@ impl Busiest {
                 return Self { notice: Some(Notice::new(Tone::Neutral, text)), tables: Vec::new() };
             }
         };
-        let mut tables = Vec::from(tables(&top.latest.since(&top.earlier)));
+        let mut rates = top.latest.since(&top.earlier);
+        // In a quiet cluster, the commits of idle groups would lead the tables.
+        let internal = visit.session().internal_topics(&health.metadata).await;
+        let is_internal = |name: &str| health.metadata.topic(name).is_some_and(|it| internal.contains(it));
+        rates.topics.retain(|row| !is_internal(&row.topic));
+        rates.partitions.retain(|row| !is_internal(&row.partition.topic));
+        let mut tables = Vec::from(tables(&rates));
         if let Some(pair) = clients.ok().filter(|pair| !is_unsupported(&pair.latest.reports)) {
             tables.push(clients::busiest(
                 visit,

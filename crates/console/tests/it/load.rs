@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_client::{ClientConfig, Producer, Record};
 use ottla_console::{Identity, MECHANISMS};
+use ottla_model::{Offset, TopicPartition};
 use ottla_poll::pause;
 use ottla_testing::{TestBroker, TestCluster};
 
@@ -82,6 +83,28 @@ async fn busiest_come_first_and_a_client_leads_to_its_quota() {
         browser.submit(&form, &[]).await.shows(200, "No quotas");
     };
     under_load(&world.client, HOSTILE, checks).await;
+}
+
+#[tokio::test]
+async fn internal_topics_are_not_among_the_busiest() {
+    let world = World::start().await;
+    world.topic("quiet", 1).await;
+    world.topic("_schemas", 1).await;
+    let mut browser = world.console(|config| config.limits.sample_interval = Duration::from_millis(100));
+    let offsets = [(TopicPartition::new("quiet", 0), Offset(0).into())].into();
+    let traffic = async {
+        loop {
+            world.admin.commit_offsets("g", &offsets).await.unwrap();
+            world.send(Record::to("_schemas").value(&[b'x'; 1000])).await;
+            world.send(Record::to("quiet").value("v")).await;
+        }
+    };
+    let overview = tokio::select! {
+        () = traffic => unreachable!("the traffic has no end"),
+        page = browser.until("/", "quiet-0 on 1") => page,
+    };
+    let busiest = text(overview.html.split_once(r#"id="busiest""#).unwrap().1);
+    assert!(!busiest.contains("__consumer_offsets") && !busiest.contains("_schemas"), "{busiest}");
 }
 
 #[tokio::test]
