@@ -407,6 +407,32 @@ impl RegistryClient {
         self.call(method, &scoped("config", scope), update.map(CompactJson::of).as_ref()).map(drop)
     }
 
+    /// Removes fields of a config, and keeps the others.
+    pub fn unset_config(&self, scope: &Subject, names: &[&str]) -> Result<()> {
+        let read = || -> Result<(Map<_, _>, Map<_, _>)> {
+            let config = self.config(scope)?.unwrap_or_default();
+            Ok(config.into_iter().partition(|(name, _)| names.contains(&name.as_str())))
+        };
+        let nulls = Map::from_iter(read()?.0.into_iter().map(|(name, _)| (name, Value::Null)));
+        if nulls.is_empty() {
+            return Ok(());
+        }
+        match self.set_config(scope, Some(&nulls)) {
+            Err(error) if !error.is_specific() => return Err(error),
+            _ => {}
+        }
+        // Older registries ignore or reject null, and remove only a whole config.
+        let (unwanted, kept) = read()?;
+        if unwanted.is_empty() {
+            return Ok(());
+        }
+        let restore = || if kept.is_empty() { Ok(()) } else { self.set_config(scope, Some(&kept)) };
+        // Nothing is deleted unless the registry accepts the other fields.
+        restore()?;
+        self.set_config(scope, None)?;
+        restore()
+    }
+
     /// Sets a mode, or with `None` removes it.
     pub fn set_mode(&self, scope: &Subject, mode: Option<&str>, force: Force) -> Result<()> {
         let path = format!("{}?force={}", scoped("mode", scope), force == Force::Yes);

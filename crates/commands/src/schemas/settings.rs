@@ -125,38 +125,12 @@ impl Unset {
             if names.contains(&MODE) && client.mode(&scope)?.is_some() {
                 client.set_mode(&scope, None, Force::No)?;
             }
-            remove_fields(client, &scope, &names)
+            client.unset_config(&scope, &names)
         };
         let mut outcomes = Outcomes::new();
         outcomes.add(name(&scope), "changed", unset());
         outcomes.print(format)
     }
-}
-
-/// Removes fields of a config, and keeps the others.
-fn remove_fields(client: &RegistryClient, scope: &Subject, names: &[&str]) -> Result<()> {
-    let read = || {
-        let config = client.config(scope)?.unwrap_or_default();
-        anyhow::Ok(config.into_iter().partition::<Map<_, _>, _>(|(name, _)| names.contains(&name.as_str())))
-    };
-    let nulls = Map::from_iter(read()?.0.into_iter().map(|(name, _)| (name, Value::Null)));
-    if nulls.is_empty() {
-        return Ok(());
-    }
-    match client.set_config(scope, Some(&nulls)) {
-        Err(error) if !error.is_specific() => return Err(error.into()),
-        _ => {}
-    }
-    // Older registries ignore or reject null, and remove only a whole config.
-    let (unwanted, kept) = read()?;
-    if unwanted.is_empty() {
-        return Ok(());
-    }
-    let restore = || if kept.is_empty() { Ok(()) } else { client.set_config(scope, Some(&kept)) };
-    // Nothing is deleted unless the registry accepts the other fields.
-    restore()?;
-    client.set_config(scope, None)?;
-    Ok(restore()?)
 }
 
 /// Prints the settings of a context or of all contexts.
