@@ -8,6 +8,7 @@ pub mod transfer;
 mod columns;
 pub mod content;
 mod decoder;
+mod draft;
 mod excerpt;
 mod file;
 mod query;

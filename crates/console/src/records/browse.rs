@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use ottla_admin::units;
 
 use super::content::{self, RecordView};
-use super::excerpt::Entry;
+use super::excerpt::{Entry, Excerpt};
 use super::query::{Origin, Query, format_cursor};
 use super::scan::{self, Budget, Found};
 use super::view::{Format, View};
@@ -25,7 +25,7 @@ use crate::visit::{Outcome, Reply, Visit};
 /// The most bytes of a key, a value or the headers that a list shows.
 pub const LISTED_BYTES_MAX: usize = 8 << 10;
 /// The same for the page of one record.
-const SHOWN_BYTES_MAX: usize = 256 << 10;
+pub const SHOWN_BYTES_MAX: usize = 256 << 10;
 /// The most bytes of records that one page holds while it searches.
 const MEMORY_BYTES_MAX: usize = 8 << 20;
 
@@ -149,21 +149,28 @@ fn listing(visit: &Visit, topic: &Topic, query: &Query, found: &Found) -> Listin
     }
 }
 
-/// Shows the record at the offset `at` of `partition`, or with `download` sends its value.
-pub async fn record(visit: &Visit) -> Outcome {
-    let (topic, params) = (Topic::find(visit).await?, &visit.params);
-    let (partition, offset): (i32, i64) =
-        (params.required_number("partition", "Partition")?, params.required_number("at", "Offset")?);
-    let is_download = params.has("download");
-    let query = Query::parse(params, &topic)?;
+/// Reads the record at the offset `at` of `partition`, with up to `part_bytes` of its key, its value and its headers.
+/// The caller holds a permit for a scan.
+pub async fn find(visit: &Visit, topic: &Topic, part_bytes: usize) -> Result<Excerpt, Failure> {
+    let partition: i32 = visit.params.required_number("partition", "Partition")?;
+    let offset: i64 = visit.params.required_number("at", "Offset")?;
+    let query = Query::parse(&visit.params, topic)?;
     let query = Query { origin: Origin::Offset(offset), cursor: None, is_uncommitted: true, ..query };
-    let _permit = visit.console.scans.acquire(&visit.party()).await;
-    let budget = budget(visit, 1, if is_download { usize::MAX } else { SHOWN_BYTES_MAX });
-    let found = scan::run(visit, &topic, &query, budget).await?;
+    let found = scan::run(visit, topic, &query, budget(visit, 1, part_bytes)).await?;
     let entry = found.records.into_iter().next().filter(|entry| entry.offsets().contains(&offset));
     let missing =
         || Failure::not_found(format!("Partition {partition} has no readable record at offset {offset}."));
-    let excerpt = entry.ok_or_else(missing)?.into_record()?;
+    entry.ok_or_else(missing)?.into_record()
+}
+
+/// Shows the record at the offset `at` of `partition`, or with `download` sends its value.
+pub async fn record(visit: &Visit) -> Outcome {
+    let (topic, params) = (Topic::find(visit).await?, &visit.params);
+    let is_download = params.has("download");
+    let _permit = visit.console.scans.acquire(&visit.party()).await;
+    let excerpt = find(visit, &topic, if is_download { usize::MAX } else { SHOWN_BYTES_MAX }).await?;
+    let partition = excerpt.record.partition;
+    let offset = excerpt.record.offset;
     if is_download {
         let (name, value) =
             (format!("{}-{partition}-{offset}.bin", topic.name), excerpt.record.value.clone());

@@ -203,6 +203,8 @@ pub struct RecordView {
     lacks_headers: bool,
     href: String,
     download: String,
+    /// The form Produce with this record, unless the console is read-only.
+    produce_again: Option<String>,
     /// Whether the record has a page to itself.
     is_alone: bool,
 }
@@ -211,9 +213,10 @@ impl RecordView {
     /// Decodes a record for a list or page that was begun at `start`. This blocks the thread.
     pub fn new(excerpt: &Excerpt, view: &View, start: Instant) -> Self {
         let (record, format, [key, value]) = (&excerpt.record, view.format, view.decode(excerpt, start));
-        let url = Url::topic(&record.topic, "/record")
-            .with("partition", record.partition)
-            .with("at", record.offset);
+        let url_of = |page| {
+            Url::topic(&record.topic, page).with("partition", record.partition).with("at", record.offset)
+        };
+        let url = url_of("/record");
         let headers = record.headers.iter().map(|(name, value)| {
             let value = Content::new(value.as_deref(), value.as_ref().map_or(0, |value| value.len()), format);
             (visible(&String::from_utf8_lossy(name)), value)
@@ -242,6 +245,7 @@ impl RecordView {
             headers: headers.collect(),
             lacks_headers: excerpt.lacks_headers,
             download: url.clone().with("download", "value").into(),
+            produce_again: view.can_produce.then(|| url_of("/produce").into()),
             href: url.into(),
             is_alone: false,
         }

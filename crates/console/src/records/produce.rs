@@ -1,4 +1,4 @@
-//! The form that produces one record.
+//! The form that produces one record, which may start as a copy of a stored one.
 
 use std::time::Duration;
 
@@ -11,10 +11,13 @@ use ottla_schemas::Part;
 use ottla_schemas::store::{Deleted, Subject};
 use tokio::time::timeout;
 
+use super::draft::{BASE64, Draft};
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
+use crate::ui::blocks::Notice;
+use crate::ui::cell::Tone;
 use crate::ui::form::{Field, Form};
-use crate::visit::{Outcome, Reply, Visit};
+use crate::visit::{Outcome, Params, Reply, Visit};
 
 /// The most bytes of one record. The topic's `max.message.bytes` applies too.
 const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -41,7 +44,7 @@ fn decode(text: &str, encoding: &str, label: &str) -> Result<Vec<u8>, Failure> {
             .chunks(2)
             .map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8))
             .collect(),
-        "base64" => STANDARD.decode(digits()).ok(),
+        BASE64 => STANDARD.decode(digits()).ok(),
         // Browsers send every line break of a form as CR LF.
         _ => Some(text.replace("\r\n", "\n").into_bytes()),
     };
@@ -67,54 +70,63 @@ async fn part(visit: &Visit, part: Part) -> Result<Vec<u8>, Failure> {
         .map_err(|reason| Failure::invalid(format!("{label} {reason}.")))
 }
 
-/// Returns the fields for the subjects, if there is a registry. They start with the topic's subjects that exist.
-async fn schema_fields(visit: &Visit, topic: &Topic) -> Vec<Field> {
-    if !visit.console.registry.is_configured() {
-        return Vec::new();
-    }
+/// Returns the topic's subjects that exist, as far as the registry responds in time.
+async fn existing_subjects(visit: &Visit, topic: &Topic) -> [Option<Subject>; 2] {
     let subjects = PARTS.map(|part| subject(&topic.name, part));
     let existing = visit.console.registry.call(visit.party(), move |client| {
         Ok(subjects
             .map(|it| client.versions(&it, Deleted::Hidden).is_ok_and(|all| !all.is_empty()).then_some(it)))
     });
-    let existing = match visit.is_post {
-        true => Default::default(),
-        false => {
-            timeout(visit.detail_timeout(), existing).await.ok().and_then(Result::ok).unwrap_or_default()
-        }
-    };
-    let fields = [("key-schema", "Key subject"), ("value-schema", "Value subject")];
-    let field = |((name, label), subject): ((&'static str, &str), Option<Subject>)| {
-        let help = "Its latest schema encodes the JSON above.";
-        Field::text(name, label).value(subject.unwrap_or_default()).placeholder("No schema").help(help).half()
-    };
-    fields.into_iter().zip::<[Option<Subject>; 2]>(existing).map(field).collect()
+    timeout(visit.detail_timeout(), existing).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
+/// Returns the form with the values of a draft.
+fn fields<'a>(visit: &'a Visit, topic: &Topic, draft: &Draft) -> Form<'a> {
+    let mut form = Form::new(visit, "Produce", topic.url(""))
+        .field(Field::text("key", "Key").value(&draft.parts[0]).placeholder("No key"))
+        .field(Field::lines("value", "Value", 10).value(&draft.parts[1]));
+    if visit.console.registry.is_configured() {
+        let names = [("key-schema", "Key subject"), ("value-schema", "Value subject")];
+        for ((name, label), subject) in names.into_iter().zip(&draft.subjects) {
+            let field = Field::text(name, label).value(subject.clone().unwrap_or_default());
+            form = form.field(
+                field.placeholder("No schema").help("Its latest schema encodes the JSON above.").half(),
+            );
+        }
+    }
+    let headers = Field::lines("headers", "Headers", 2).value(&draft.headers);
+    form = form.field(headers.placeholder("trace-id=4711").help("One name=value per line."));
+    let encodings = [("", "Text"), ("hex", "Hex"), (BASE64, "Base64")];
+    if !draft.header_encoding.is_empty() || visit.params.has("header-encoding") {
+        let field = Field::select("header-encoding", "Header values are", encodings);
+        form = form.field(field.value(draft.header_encoding));
+    }
+    let tombstone = Field::checkbox("tombstone", "Send a null value (a tombstone)");
+    form.field(Field::select("encoding", "Key and value are", encodings).value(draft.encoding).half())
+        .field(Field::number("partition", "Partition").placeholder("Chosen by the key").half())
+        .field(tombstone.value(if draft.is_tombstone { "yes" } else { "" }))
+}
+
+/// Returns the names and the values of the form's headers.
+fn headers(params: &Params) -> Result<Vec<(String, Vec<u8>)>, Failure> {
+    let pairs = params.pairs("headers", "Headers")?.into_iter();
+    let encoding = params.get("header-encoding");
+    pairs.map(|(name, value)| Ok((name, decode(&value, encoding, "The value of a header")?))).collect()
+}
+
+/// Shows the form, or produces its record. With `partition` and `at`, the form starts with the record at that offset.
 pub async fn form(visit: &Visit) -> Outcome {
     let (topic, params) = (Topic::find(visit).await?, &visit.params);
-    let form = Form::new(visit, "Produce", topic.url(""))
-        .field(Field::text("key", "Key").placeholder("No key"))
-        .field(Field::lines("value", "Value", 10));
-    let form = schema_fields(visit, &topic)
-        .await
-        .into_iter()
-        .fold(form, Form::field)
-        .field(
-            Field::lines("headers", "Headers", 2)
-                .placeholder("trace-id=4711")
-                .help("One name=value per line."),
-        )
-        .field(
-            Field::select(
-                "encoding",
-                "Key and value are",
-                [("", "Text"), ("hex", "Hex"), ("base64", "Base64")],
-            )
-            .half(),
-        )
-        .field(Field::number("partition", "Partition").placeholder("Chosen by the key").half())
-        .field(Field::checkbox("tombstone", "Send a null value (a tombstone)"));
+    let draft = match () {
+        () if visit.is_post => Draft::default(),
+        () if params.has("at") => Draft::of_stored(visit, &topic).await?,
+        () => Draft { subjects: existing_subjects(visit, &topic).await, ..Draft::default() },
+    };
+    let form = fields(visit, &topic, &draft);
+    let mut page = topic.subpage("Produce a record");
+    if !draft.omissions.is_empty() {
+        page = page.with(Notice::new(Tone::Warn, "This is not an exact copy").lines(draft.omissions));
+    }
     let change = async {
         let key = if params.has("key") { Some(part(visit, Part::Key).await?) } else { None };
         let value = match (params.has("tombstone"), params.has("value")) {
@@ -129,8 +141,8 @@ pub async fn form(visit: &Visit) -> Outcome {
         {
             return Err(Failure::invalid(format!("Topic {} has no partition {index}.", topic.name)));
         }
-        let pairs = params.pairs("headers", "Headers")?;
-        let headers: Vec<_> = pairs.iter().map(|(name, value)| Header::new(name, value.as_bytes())).collect();
+        let pairs = headers(params)?;
+        let headers: Vec<_> = pairs.iter().map(|(name, value)| Header::new(name, value)).collect();
         let record = Record {
             partition,
             key: key.as_deref(),
@@ -145,5 +157,5 @@ pub async fn form(visit: &Visit) -> Outcome {
             format!("Produced a record to partition {} at offset {}.", sent.partition, sent.offset),
         )
     };
-    form.submit(topic.subpage("Produce a record"), change).await
+    form.submit(page, change).await
 }

@@ -51,6 +51,8 @@ pub struct View {
     pub columns: Vec<Path>,
     /// Whether a schema id can link to its schema.
     pub has_registry: bool,
+    /// Whether a record can link to the form Produce.
+    pub can_produce: bool,
     /// The time after which the remaining records of a list are shown without decoding.
     pub time: Duration,
     /// When the records are due.
@@ -66,6 +68,7 @@ impl View {
             decoder,
             columns: Vec::new(),
             has_registry: registry.is_configured(),
+            can_produce: !visit.is_read_only(),
             time: visit.detail_timeout(),
             timing: Timing::Immediate,
         }

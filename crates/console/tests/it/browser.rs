@@ -152,6 +152,12 @@ impl Browser {
         self.follow(page).await
     }
 
+    /// Submits the last form of a page with the values that its visible fields show.
+    pub async fn submit_as_shown(&mut self, page: &Page) -> Page {
+        let shown = page.fields();
+        self.submit(page, &Vec::from_iter(shown.iter().map(|(name, value)| (&**name, &**value)))).await
+    }
+
     /// Opens a form and submits it.
     pub async fn fill(&mut self, url: &str, fields: Fields<'_>) -> Page {
         let form = self.get(url).await;
@@ -256,6 +262,24 @@ impl Page {
     pub fn link(&self, label: &str) -> Option<String> {
         let (before, _) = self.html.split_once(&format!(">{label}</a>"))?;
         Some(unescape(until_quote(before.rsplit_once(r#"href=""#)?.1)))
+    }
+
+    /// Returns the names and values that a browser sends for the visible fields.
+    pub fn fields(&self) -> BTreeMap<String, String> {
+        let field = |html: &str| {
+            let html = html.split("</div>").next().unwrap();
+            let value = if let Some((_, area)) = html.split_once("<textarea") {
+                area.split_once(">\n")?.1.split_once("</textarea>")?.0.replace('\n', "\r\n")
+            } else if html.contains("<select") {
+                html.split_once(r#"" selected>"#)?.0.rsplit_once('"')?.1.to_owned()
+            } else if html.contains(r#"type="checkbox""#) {
+                html.contains(" checked>").then(|| "yes".to_owned())?
+            } else {
+                until_quote(html.split_once(r#" value=""#)?.1).replace(['\r', '\n'], "")
+            };
+            Some((until_quote(html).to_owned(), unescape(&value)))
+        };
+        self.html.split(r#" data-field=""#).skip(1).filter_map(field).collect()
     }
 
     pub fn attribute(&self, name: &str) -> String {

@@ -8,6 +8,7 @@ mod internals;
 mod limits;
 mod load;
 mod operations;
+mod produce_again;
 mod records;
 mod reviews;
 mod schemas;

@@ -128,6 +128,22 @@ async fn form_produces_with_a_schema_and_rejects_a_value_that_does_not_fit() {
 }
 
 #[tokio::test]
+async fn record_is_produced_again_as_json_only_if_the_latest_schema_gives_the_same_bytes() {
+    let (_world, registry, mut browser) = start().await;
+    let url = "/topics/t/produce?partition=0&at=0";
+    let with_schema = browser.get(url).await;
+    assert_eq!([&with_schema.fields()["value"], &with_schema.fields()["value-schema"]], [DECODED, "t-value"]);
+    browser.submit_as_shown(&with_schema).await.shows(200, "at offset 1");
+
+    let second = ORDER.replace(r#""int""#, r#""long""#);
+    register(&registry, "t-value", Definition { text: second.into(), ..Default::default() }).await;
+    let as_bytes = browser.get(url).await;
+    assert_eq!([&as_bytes.fields()["encoding"], &as_bytes.fields()["value-schema"]], ["base64", ""]);
+    browser.submit_as_shown(&as_bytes).await.shows(200, "at offset 2");
+    assert_eq!(browser.get("/topics/t").await.text().matches(&format!("1234567 {DECODED}")).count(), 3);
+}
+
+#[tokio::test]
 async fn pages_show_subjects_versions_references_and_differences() {
     let (_world, registry, mut browser) = start().await;
     let second = ORDER.replace(r#""int""#, r#""long""#);

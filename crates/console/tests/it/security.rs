@@ -323,6 +323,7 @@ async fn user_without_rights_sees_nothing_until_an_acl_allows_it() {
     let acls = root.fill("/acls/add", &acl("DESCRIBE")).await;
     assert_eq!(acls.rows(), ["User:eve Allow Describe Topic pay Prefix * Delete"]);
     eve.get("/topics/payroll").await.shows(403, "TOPIC_AUTHORIZATION_FAILED");
+    eve.get("/topics/payroll/produce?partition=0&at=0").await.shows(403, "TOPIC_AUTHORIZATION_FAILED");
     root.fill("/acls/add", &acl("READ")).await.shows(200, "Added 1 ACL.");
     eve.get("/topics/payroll").await.shows(200, "salary-9000");
     eve.fill("/topics/payroll/produce", &[("value", "v")]).await.shows(403, "Not permitted");
