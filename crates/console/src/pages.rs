@@ -29,6 +29,7 @@ pub mod schemas;
 pub mod scrub;
 mod selection;
 pub mod spread;
+pub mod subject_changes;
 pub mod topic;
 pub mod topic_changes;
 pub mod topics;

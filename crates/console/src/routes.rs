@@ -15,7 +15,7 @@ use crate::guard::{self, Handler};
 use crate::pages::{
     acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, group_pauses,
     groups, mirrors, overview, quotas, reassignments, record_deletion, schema_changes, schemas, scrub,
-    spread, topic, topic_changes, topics, transactions, users,
+    spread, subject_changes, topic, topic_changes, topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -64,6 +64,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/schema/changes", View, |visit| Box::pin(schemas::changes(visit))),
     ("/schema/id", View, |visit| Box::pin(schemas::by_id(visit))),
     ("/schema/register", Change, |visit| Box::pin(schema_changes::register(visit))),
+    ("/schema/compatibility", Change, |visit| Box::pin(subject_changes::compatibility(visit))),
+    ("/schema/delete", Change, |visit| Box::pin(subject_changes::delete(visit))),
     ("/groups", View, |visit| Box::pin(groups::list(visit))),
     ("/group", View, |visit| Box::pin(group::offsets(visit))),
     ("/group/members", View, |visit| Box::pin(group::members(visit))),

@@ -73,19 +73,19 @@ impl Registry {
         Handler::new(move |request| registry.clone().respond(request))
     }
 
-    /// Answers a GET request, or a POST of a body, within this process. Without a visitor it may only read.
+    /// Serves a request within this process, with the visitor's rights. Without a visitor it may only read.
     /// Returns the status and the body. It must be polled on a tokio runtime.
     pub async fn call(
         &self,
+        method: Method,
         path_and_query: &str,
-        posted: Option<&[u8]>,
+        body: &[u8],
         visitor: Option<&Visitor>,
     ) -> (u16, Bytes) {
         let served = async {
             let mut call = Call::get(path_and_query)?;
-            if let Some(body) = posted {
-                (call.method, call.body) = (Method::POST, Bytes::copy_from_slice(body));
-            }
+            call.method = method;
+            call.body = Bytes::copy_from_slice(body);
             self.serve(call, &visitor.map_or(Caller::READER, |it| self.0.gate.admit_visitor(it))).await
         };
         let result = call::within(REQUEST_TIMEOUT, served).await;

@@ -16,13 +16,14 @@ pub struct LocalRegistry(pub Registry, pub Option<Visitor>);
 impl Transport for LocalRegistry {
     /// Must be called on a blocking thread of the console's runtime.
     fn send(&self, method: Method, path: &str, body: &[u8]) -> Result<Response, RegistryError> {
-        let posted = match method {
-            Method::Get => None,
-            Method::Post => Some(body),
-            _ => return Err(RegistryError::Config("the console can only read and register schemas".into())),
+        let method = match method {
+            Method::Get => ottla_http::Method::GET,
+            Method::Post => ottla_http::Method::POST,
+            Method::Put => ottla_http::Method::PUT,
+            Method::Delete => ottla_http::Method::DELETE,
         };
-        let read = Handle::current()
-            .block_on(async { timeout(REGISTRY_TIMEOUT, self.0.call(path, posted, self.1.as_ref())).await });
+        let call = self.0.call(method, path, body, self.1.as_ref());
+        let read = Handle::current().block_on(async { timeout(REGISTRY_TIMEOUT, call).await });
         let late = |_| RegistryError::Unreachable(format!("{self}: it cannot read its topic in time"));
         read.map(|(status, body)| Response { status, body: body.into() }).map_err(late)
     }

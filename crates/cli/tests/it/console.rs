@@ -53,7 +53,7 @@ fn send(url: &str, line: &str, headers: &str, body: &str) -> String {
 }
 
 #[test]
-fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_an_alias() {
+fn user_changes_schemas_in_the_console_with_their_own_rights_and_not_through_an_alias() {
     let home = Home::new();
     let options = "--port 0 --authorizer --user alice:pw --security-dir . --ready-file ready";
     let mut node = home.dev(&Vec::from_iter(options.split(' ')));
@@ -78,7 +78,7 @@ fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_a
         response
     };
     let mut submit = |path: &str, fields: &str| {
-        let form = exchange(&format!("GET {path}"), "");
+        let form = exchange(if path == "/login" { "GET /login" } else { "GET /schema/register" }, "");
         let token = form.rsplit_once(r#"name="csrf" value=""#).unwrap().1.split('"').next().unwrap();
         exchange(&format!("POST {path}"), &format!("csrf={token}&{fields}"))
     };
@@ -94,6 +94,20 @@ fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_a
     }
     node.wait_for("registered schema");
     assert!(node.log.lines().last().is_some_and(|line| line.contains("alice") && line.contains("127.0.0.1")));
+
+    let register = format!("schemas register other-value - --registry {registry} -c {}", admin.display());
+    let as_admin = "-X basic.auth.credentials.source=SASL_INHERIT";
+    crate::commands::produce(node.address(), &format!("{register} {as_admin}"), "\"int\"");
+    for path in ["/schema/compatibility", "/schema/delete"] {
+        for (subject, expected) in
+            [("other-value", "HTTP/1.1 403"), ("own-key", "is an alias"), ("own-value", "HTTP/1.1 303")]
+        {
+            let response = submit(path, &format!("subject={subject}&level=FULL&confirmed=yes"));
+            assert!(response.contains(expected), "{path} {subject}: {response}");
+        }
+    }
+    node.wait_for("deleted the subject");
+    assert!(node.log.lines().last().is_some_and(|line| line.contains("alice") && line.contains("own-value")));
 }
 
 #[test]

@@ -140,7 +140,7 @@ fn definition(params: &Params) -> Result<Definition, Failure> {
 }
 
 /// Returns the visitor's own client of the registry, or `None` if all visitors share the console's.
-fn own_client(visit: &Visit) -> Result<Option<RegistryClient>, Failure> {
+pub(super) fn own_client(visit: &Visit) -> Result<Option<RegistryClient>, Failure> {
     let (client, user) = (visit.admin().client().clone(), visit.session().user.clone());
     match (&visit.console.config.visitor_registry, &user) {
         (Some(of), _) => {
@@ -149,7 +149,7 @@ fn own_client(visit: &Visit) -> Result<Option<RegistryClient>, Failure> {
         (None, None) if visit.is_local => Ok(None),
         (None, _) => {
             let reason = "The registry would see this console instead of you. Use the console of a node that serves \
-                          the registry, or ottla schemas register.";
+                          the registry, or ottla schemas.";
             Err(Failure::new(StatusCode::FORBIDDEN, "Not allowed", reason))
         }
     }

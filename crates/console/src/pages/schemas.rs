@@ -141,9 +141,13 @@ impl Versions {
 
     /// Returns the heading and the tabs, which lead to `version`.
     fn page(&self, visit: &Visit, version: i32) -> Page {
-        let page = Page::under(SCHEMAS, self.subject.as_str())
-            .summary(Cell::text(units::plural(self.live.len(), "version")))
-            .button(Button::Primary, "New version", url("/register", &self.subject));
+        let mut page = Page::under(SCHEMAS, self.subject.as_str())
+            .summary(Cell::text(units::plural(self.live.len(), "version")));
+        if !self.live.is_empty() {
+            page = page.button(Button::Danger, "Delete subject", url("/delete", &self.subject));
+            page = page.button(Button::Change, "Set compatibility", url("/compatibility", &self.subject));
+        }
+        let page = page.button(Button::Primary, "New version", url("/register", &self.subject));
         let tabs = [("Schema", "", "version"), ("Changes", "/changes", "to")];
         tabs.into_iter().fold(with_settings(page, self.settings.clone()), |page, (label, path, name)| {
             let url = url(path, &self.subject).with(name, version);

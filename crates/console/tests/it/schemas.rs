@@ -1,7 +1,7 @@
 //! Decoded records, and the pages of the schema registry.
 
 use ottla_client::{Header, Record};
-use ottla_console::Identity;
+use ottla_console::{Identity, Mode};
 use ottla_http::HttpListener;
 use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_registry_client::RegistryClient;
@@ -258,7 +258,47 @@ async fn schema_is_registered_only_if_it_is_valid_compatible_and_confirmed() {
 }
 
 #[tokio::test]
-async fn user_does_not_register_schemas_with_the_identity_of_the_console() {
+async fn subject_is_deleted_as_it_was_shown_and_its_records_are_still_decoded() {
+    let (world, registry, mut browser) = start().await;
+    let name = "<b>/a";
+    let schema = |text: &str| Definition { text: text.into(), ..Default::default() };
+    register(&registry, name, schema(r#""int""#)).await;
+    let url = browser.get("/schema?subject=%3Cb%3E/a").await.link("Delete subject").unwrap();
+    let stale = browser.get(&url).await;
+    assert!(!stale.shows(200, "Subject <b>/a Versions to delete 1").html.contains("<b>"));
+    register(&registry, name, schema(r#""long""#)).await;
+    browser.submit(&stale, &[]).await.shows(409, "has changed since the review");
+    let list = browser.fill(&url, &[]).await;
+    assert_eq!(list.shows(200, "Deleted 2 versions of subject <b>/a.").rows(), ["t-value AVRO 1 1"]);
+    browser.get(&url).await.shows(404, "is deleted");
+
+    let mut read_only = world.console(|it| (it.registry, it.mode) = (Some(registry), Mode::ReadOnly));
+    let page = read_only.get("/schema?subject=t-value").await;
+    assert_eq!(
+        [page.link("Delete subject"), page.shows(200, "t-value").link("Set compatibility")],
+        [None, None]
+    );
+    browser.fill("/schema/delete?subject=t-value", &[]).await.shows(200, "No subjects");
+    browser.get("/topics/t").await.shows(200, DECODED);
+}
+
+#[tokio::test]
+async fn compatibility_of_a_subject_is_set_after_a_review_and_inherited_again() {
+    let (_world, _, mut browser) = start().await;
+    let url = browser.get("/schema?subject=t-value").await.link("Set compatibility").unwrap();
+    let review = browser.fill(&url, &[("level", "FULL")]).await;
+    review.shows(200, "Level now NONE inherited Level afterwards FULL");
+    browser.get("/schema?subject=t-value").await.shows(200, "Compatibility NONE");
+    browser.submit(&review, &[]).await.shows(200, "Compatibility FULL");
+    browser.get("/schemas").await.shows(200, "Compatibility NONE");
+    browser.submit(&review, &[]).await.shows(409, "has changed since the review");
+    browser.fill(&url, &[("level", "SOME")]).await.shows(400, "Valid values are NONE");
+    browser.confirm(&url, &[("level", "")]).await.shows(200, "Compatibility NONE");
+    browser.get("/schema/compatibility?subject=:.eu:").await.shows(400, "Subject is required.");
+}
+
+#[tokio::test]
+async fn user_does_not_change_schemas_with_the_identity_of_the_console() {
     let (_world, registry, _) = start().await;
     let secured = World::of(ottla_testing::TestBroker::builder().user("admin", "root")).await;
     let mut browser = secured.console(|config| {
@@ -267,4 +307,7 @@ async fn user_does_not_register_schemas_with_the_identity_of_the_console() {
     browser.fill("/", &[("user", "admin"), ("password", "root"), ("mechanism", "PLAIN")]).await;
     let fields = [("subject", "new-value"), ("type", "AVRO"), ("schema", ORDER), ("confirmed", "yes")];
     browser.fill("/schema/register", &fields).await.shows(403, "would see this console instead of you");
+    for path in ["/schema/delete?subject=t-value", "/schema/compatibility?subject=t-value"] {
+        browser.fill(path, &[("level", "FULL"), ("confirmed", "yes")]).await.shows(403, "instead of you");
+    }
 }

@@ -12,13 +12,15 @@ use ottla_timers::Timer;
 use crate::browser::{Browser, Page, World};
 
 /// Every path that changes the cluster.
-const CHANGES: [&str; 29] = [
+const CHANGES: [&str; 31] = [
     "/new-topic",
     "/topics/t/copy",
     "/topics/t/produce",
     "/topics/t/configure",
     "/topics/t/grow",
     "/topics/t/delete",
+    "/schema/compatibility",
+    "/schema/delete",
     "/group/reset",
     "/group/delete",
     "/group/delete-offsets",
