@@ -216,6 +216,7 @@ async fn reset_of_a_running_group_that_fails_removes_its_pause() {
 
     let mut browser = world.console(|_| {});
     let review = browser.fill("/group/reset?id=g", &[("to", "earliest")]).await;
+    review.shows(200, "Pause and reset");
     let _fault =
         world.broker.inject(Fault::on(ApiKey::OffsetCommit).error(ErrorCode::GroupAuthorizationFailed));
     let (page, records) = tokio::join!(browser.submit(&review, &[]), consumer.next());
