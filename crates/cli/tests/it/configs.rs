@@ -12,7 +12,9 @@ fn risky_change_without_a_terminal_is_made_with_warnings_even_if_quiet() {
     let (broker, bootstrap) = with_topic();
     let output = run(&bootstrap, "topics set t retention.ms=7");
     let warnings = "warning: retention.ms changes from 604800000 (7 d) to 7 (7 ms)\n\
-                    warning: in t, records older than 7 ms will be deleted\n";
+                    warning: in t, records older than 7 ms will be deleted\n\
+                    warning: in t, retention.ms deletes only whole segments, and segment.ms is 7 d: a partition that is \
+                    written to can keep up to that much more than 7 ms; lower segment.ms too\n";
     assert_eq!((stdout(&output), stderr(&output)), ("altered t\n", warnings));
     for (words, remark) in [
         ("topics set t retention.ms=7d", "note: retention.ms changes from 7 (7 ms) to 604800000 (7 d)\n"),

@@ -69,7 +69,8 @@ fn output_of_a_reset_is_accepted_as_a_file() {
     let plan = prints(&at, "groups reset g t --to-offset 1 --dry-run --output json");
     for (group, text) in [("g", plan.clone()), ("other", format!("\u{feff}{}", plan.replace('\n', " \r\n")))]
     {
-        prints(&at, &format!("groups reset {group} --from-file {} --yes", file(&text).path().display()));
+        let saved = file(&text);
+        prints(&at, &format!("groups reset {group} --from-file {} --yes", saved.path().display()));
         assert_eq!(committed(&at, group), [Some(1), Some(0)]);
     }
 }

@@ -12,7 +12,7 @@ use crate::processes::{COMBINED, Cluster};
 fn used(signal: Signal) -> Home {
     let home = Home::new();
     let mut node = home.start(&[]);
-    prints(node.address(), "topics create t acks.durability=fsync");
+    prints(node.address(), "topics create t --config acks.durability=fsync");
     prints(node.address(), "produce t --value v");
     node.stop(signal);
     home
@@ -56,7 +56,7 @@ fn three_nodes_form_a_new_cluster() {
     cluster.run("topics create t -r 3");
     cluster.write();
     cluster.stop_all();
-    cluster.shell("rm -rf [123]/[ab]/*");
+    cluster.shell("rm -rf [123].data/[ab]/*");
     cluster.format();
     cluster.start();
     assert!(!cluster.passes("topics describe t"));

@@ -141,7 +141,7 @@ fn single_node_does_not_serve_the_data_of_a_node_with_acls() {
     secured.env("KAFKA_NODE_ID", "1").env("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@127.0.0.1:0");
     secured.env("KAFKA_AUTHORIZER_CLASS_NAME", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let mut node = start(secured.env("KAFKA_SUPER_USERS", "User:ANONYMOUS"));
-    prints(node.address(), "acls add --allow User:a --operation read --topic t");
+    prints(node.address(), "acls add User:a --consumer --topic t --group g");
     assert!(node.stop(Signal::TERM).success());
     let error = startup_error(&mut single_node(&home));
     assert!(error.contains("ottla-data has the data of a node with ACLs"), "{error}");

@@ -368,6 +368,8 @@ fn subscribed_partitions_without_an_offset_get_notes() {
     let at = broker.bootstrap_servers();
     prints(&at, "topics create empty t unread -p 1");
     write(&at, "t", &[5, 4]);
+    // This waits for the coordinator.
+    prints(&at, "groups reset other t --to-earliest --yes");
     let member = Member::join_with(&ClientConfig::new(&at), &["empty", "t", "unread"]);
     member.sync(&["empty", "t"]);
     let notes = || {

@@ -27,7 +27,7 @@ fn client_of_the_controllers_fails_at_once_before_they_can_register() {
     let home = Home::new();
     let (_node, controller) = start(&home, "3.6-IV2");
     let output = ottla(["quorum", "describe", "--bootstrap-controller", &controller]);
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert!(stderr(&output).contains("needs metadata.version 3.7-IV0"), "{output:?}");
 }
 

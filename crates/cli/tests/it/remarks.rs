@@ -215,10 +215,15 @@ fn retention_that_another_config_cancels_is_reported() {
         0,
         "only whole segments, and segment.bytes is 1 GiB",
     );
-    remarks(&at, "topics create a retention.ms=3s", 0, "only whole segments, and segment.ms is 7 d");
-    remarks(&at, "topics create b retention.ms=30d cleanup.policy=compact", 0, "retention.ms has no effect");
+    remarks(&at, "topics create a --config retention.ms=3s", 0, "only whole segments, and segment.ms is 7 d");
+    remarks(
+        &at,
+        "topics create b --config retention.ms=30d --config cleanup.policy=compact",
+        0,
+        "retention.ms has no effect",
+    );
     for words in [
-        "topics create c retention.ms=1h segment.ms=10m",
+        "topics create c --config retention.ms=1h --config segment.ms=10m",
         "topics set c retention.ms=30d",
         "topics set t flush.ms=5",
     ] {

@@ -1,7 +1,7 @@
 //! Creates topics on first use: internal topics, those of streams groups, and any topic if `auto.create.topics.enable`
 //! is set.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -44,29 +44,28 @@ pub struct Requester {
 pub struct Creation {
     /// When the request was sent.
     pub began: Instant,
-    /// The topics that the controller has, once it has responded.
-    existing: OnceLock<HashSet<Str>>,
+    /// The error of each topic, once the request has ended. It is empty if no controller has responded.
+    errors: OnceLock<HashMap<Str, ErrorCode>>,
     ended: Notify,
 }
 
 impl Creation {
-    /// Waits for the controller's response, and returns whether the topic exists now.
-    pub async fn has_created(&self, topic: &str) -> bool {
+    /// Waits for the controller's response, and returns why the topic does not exist.
+    pub async fn outcome(&self, topic: &str) -> Result<(), ErrorCode> {
         loop {
             let ended = self.ended.notified();
-            match self.existing.get() {
-                Some(existing) => return existing.contains(topic),
+            match self.errors.get().map(|errors| errors.get(topic)) {
+                Some(Some(ErrorCode::None | ErrorCode::TopicAlreadyExists)) => return Ok(()),
+                Some(error) => return Err(error.copied().unwrap_or(ErrorCode::NotController)),
                 None => ended.await,
             }
         }
     }
 
     fn end(&self, outcome: &Outcome) {
-        let exists =
-            |code| matches!(ErrorCode::from_wire(code), ErrorCode::None | ErrorCode::TopicAlreadyExists);
         let results = outcome.iter().flat_map(|response| &response.topics);
-        let existing = results.filter(|topic| exists(topic.error_code)).map(|topic| topic.name.clone());
-        self.existing.get_or_init(|| existing.collect());
+        let errors = results.map(|topic| (topic.name.clone(), ErrorCode::from_wire(topic.error_code)));
+        self.errors.get_or_init(|| errors.collect());
         self.ended.notify_waiters();
     }
 }
@@ -141,8 +140,7 @@ impl AutoTopics {
         F: Future<Output = Outcome> + Send + 'static,
     {
         let mut topics: Vec<_> = topics.take(TOPICS_PER_REQUEST_MAX).collect();
-        let own =
-            Arc::new(Creation { began: Instant::now(), existing: OnceLock::new(), ended: Notify::new() });
+        let own = Arc::new(Creation { began: Instant::now(), errors: OnceLock::new(), ended: Notify::new() });
         let mut creations = Vec::new();
         {
             let mut in_flight = self.in_flight.lock();

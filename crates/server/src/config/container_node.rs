@@ -51,9 +51,10 @@ const WITH_PROTOCOLS: [&str; 5] = [
     "security.inter.broker.protocol",
 ];
 
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 /// The beginnings of the names of the configs for TLS, logins and ACLs.
 const OF_SECURITY: [&str; 9] = [
-    "allow.everyone.",
+    ALLOW_EVERYONE,
     "authorizer.",
     "connections.max.reauth.",
     "delegation.token.",
@@ -89,7 +90,9 @@ pub(super) fn asks_for_security(name: &str, value: &str) -> bool {
         let mut protocols = value.split(',').map(|entry| entry.split("//").next().unwrap_or(entry));
         return protocols.any(|it| ["SSL", "SASL"].iter().any(|word| it.to_uppercase().contains(word)));
     }
-    OF_SECURITY.iter().any(|start| name.starts_with(start)) && !is_off(value)
+    // Here, `false` is the stricter value.
+    let is_enabled = !is_off(value) || name == ALLOW_EVERYONE;
+    OF_SECURITY.iter().any(|start| name.starts_with(start)) && is_enabled
 }
 
 /// Adapts the built-in properties to those that variables have set.

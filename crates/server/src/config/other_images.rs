@@ -1,6 +1,6 @@
 //! The variables and volumes of Kafka images other than apache/kafka. They are applied, or stop the start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use ottla_auth::Secret;
@@ -71,8 +71,9 @@ pub(super) fn unapplied_by_default_node(
     let asks =
         |name: &&str| OF_SECURED_NODE.iter().any(|start| name.starts_with(start)) && !is_of_service(name);
     let reason = "the default node has no TLS, logins or ACLs; set KAFKA_PROCESS_ROLES, KAFKA_LISTENERS and the other required variables";
-    let asking = enabled(variables).filter(|name| asks(name) || sets_security_config(name));
-    asking.map(|name| Unapplied::new("environment", name, reason)).collect()
+    let of_configs = variables.keys().map(String::as_str).filter(|name| sets_security_config(name));
+    let asking: BTreeSet<_> = enabled(variables).filter(asks).chain(of_configs).collect();
+    asking.into_iter().map(|name| Unapplied::new("environment", name, reason)).collect()
 }
 
 /// Returns the variables that define users, if the node would ask for no login.

@@ -180,12 +180,11 @@ impl Variables {
         }
     }
 
-    /// Returns whether a variable sets one of Kafka's configs to a value that asks for security.
+    /// Returns whether a variable asks for security. Beside none of Kafka's configs it is only ignored, with a warning.
     fn asks_for_security(&self, variable: &str) -> bool {
-        self.configs().filter(|(other, ..)| *other == variable).any(|(_, name, value)| {
-            is_kafka_config(&name)
-                && container_node::asks_for_security(&name, unquoted(value).unwrap_or(value))
-        })
+        let mut own = self.configs().filter(|(other, ..)| *other == variable);
+        own.any(|(_, name, value)| container_node::asks_for_security(&name, unquoted(value).unwrap_or(value)))
+            && self.configs().any(|(_, name, _)| is_kafka_config(&name))
     }
 
     /// Returns a variable that is not blank. An environment file from Windows leaves a carriage return in each value.

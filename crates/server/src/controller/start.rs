@@ -162,7 +162,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let configured_voters = configured_voters(config);
     let mut raft = raft_config(options);
     if let Some(witness) = witness_of_cluster(options.directories) {
-        check_not_emptied(log_dir, witness, &raft, &configured_voters)?;
+        check_not_emptied(log_dir, witness, config, &raft, &configured_voters)?;
         if witness.path() != log_dir.path() {
             raft.first_election = FirstElection::Never;
         }
@@ -271,12 +271,16 @@ fn witness_of_cluster(directories: &Directories) -> Option<&LogDir> {
 fn check_not_emptied(
     log_dir: &LogDir,
     witness: &LogDir,
+    config: &ServerConfig,
     raft: &RaftConfig,
     voters: &VoterSet,
 ) -> Result<(), StorageError> {
     let is_own =
         |it: &Address| raft.me.endpoints.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
-    let is_alone = voters.ids().all(|id| id == raft.me.key.id) && raft.bootstrap.iter().all(is_own);
+    // No other node can find a controller that takes any free port, so its bootstrap servers are placeholders.
+    let has_no_peers =
+        config.controller_listeners().all(|it| it.port == 0) || raft.bootstrap.iter().all(is_own);
+    let is_alone = voters.ids().all(|id| id == raft.me.key.id) && has_no_peers;
     let path = log_dir.path().join(format!("{METADATA_TOPIC}-0"));
     let has_records = |it: &DirEntry| {
         it.len > 0 && it.name.ends_with(names::LOG)

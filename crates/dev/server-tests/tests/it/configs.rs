@@ -181,7 +181,14 @@ async fn invalid_config_changes_are_rejected_as_in_kafka() {
             42,
             "Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)",
         ),
-        (BROKER_LOGGER, "1", ("nope.x", 0, Some("INFO")), 40, "Logger nope.x does not exist!"),
+        (
+            BROKER_LOGGER,
+            "1",
+            ("nope.x", 0, Some("INFO")),
+            40,
+            "Logger nope.x does not exist! The loggers are kafka.authorizer.logger, ottla, ottla_commit_log, \
+             ottla_controller, ottla_coordinator, ottla_raft, ottla_record, ottla_server, ottla_transport, root.",
+        ),
         (
             BROKER_LOGGER,
             "1",

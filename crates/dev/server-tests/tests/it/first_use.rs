@@ -1,12 +1,13 @@
 //! Topics that a Metadata request creates.
 
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::until_async;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataResponseTopic};
 
 use crate::audit_log::AuditLog;
-use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
-use crate::requests::metadata_of;
+use crate::quotas::set_quota;
+use crate::requests::{create, metadata_of};
 
 async fn describe(node: &TestNode, allow_auto_topic_creation: bool) -> MetadataResponseTopic {
     let request = MetadataRequest { allow_auto_topic_creation, ..metadata_of(Some("new"), Uuid::ZERO) };
@@ -39,9 +40,12 @@ async fn topic_that_will_not_be_created_stays_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_has_no_leader_while_its_creation_waits_for_a_controller() {
-    let mut cluster = Cluster::start(2, Voters::Static, "controlled.shutdown.enable=false\n").await;
-    cluster.stop(2).await;
-    let response = cluster.client(1).await.call(&metadata_of(Some("new"), Uuid::ZERO)).await.unwrap();
-    assert_eq!(response.topics[0].error_code, ErrorCode::LeaderNotAvailable.code());
+async fn topic_has_no_leader_while_a_quota_postpones_its_creation() {
+    let node = TestNode::start("").await;
+    let mut client = node.client().await;
+    set_quota(&mut client, ("client-id", None), "controller_mutation_rate", Some(0.01)).await;
+    until_async(async || node.running.node.image().client_quotas.iter().next().is_some()).await;
+    client.send(&create("large", 10), 7).await;
+    assert_eq!(describe(&node, true).await.error_code, ErrorCode::LeaderNotAvailable.code());
+    node.running.stop().await;
 }

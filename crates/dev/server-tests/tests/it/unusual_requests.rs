@@ -226,12 +226,3 @@ async fn disabled_deletion_has_an_error_that_the_version_knows() {
     }
     node.running.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn unknown_logger_is_rejected_with_the_names_of_the_known_ones() {
-    let (node, mut client) = start("").await;
-    let (code, message) = crate::configs::set(&mut client, 8, "1", "kafka", "DEBUG").await;
-    assert_eq!(code, ErrorCode::InvalidConfig.code());
-    assert!(message.contains("kafka.authorizer.logger") && message.contains("ottla_server"), "{message}");
-    node.running.stop().await;
-}

@@ -78,7 +78,7 @@ fn describe_controllers(
         && !image.metadata_version().supports_controller_registration()
     {
         let message = "Direct-to-controller communication is not supported with the current MetadataVersion. It needs \
-                       metadata.version 3.7-IV0 or later; connect to a broker instead.";
+                       metadata.version 3.7-IV0 or later; connect to a broker instead";
         return DescribeClusterResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             error_message: Some(message.into()),

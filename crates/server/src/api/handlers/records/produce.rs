@@ -320,7 +320,8 @@ impl PendingProduce<'_> {
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
-        let header = validate::request_header(records, self.context.api_version)?;
+        let header = validate::request_header(records, self.context.api_version)
+            .inspect_err(|invalid| self.report_invalid(handle, invalid))?;
         if !self.acks_are_valid {
             return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
         }
@@ -356,6 +357,7 @@ impl PendingProduce<'_> {
             batch
         };
         let batch = batch.map_err(|mut invalid| {
+            self.report_invalid(handle, &invalid);
             invalid.record_errors.truncate(self.record_errors_left);
             self.record_errors_left -= invalid.record_errors.len();
             // Kafka returns the log start offset for errors from its log, but not for errors detected earlier.

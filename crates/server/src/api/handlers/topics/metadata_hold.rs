@@ -30,6 +30,7 @@ const CREATION_WAIT: Duration = Duration::from_secs(1);
 pub enum CreationState {
     /// This broker knows the topic, or the controller has rejected it.
     Ended,
+    /// The creation is still in flight, or a later attempt may succeed.
     Pending,
 }
 
@@ -39,13 +40,18 @@ pub async fn await_topics(node: &Node, creations: Vec<(Str, Arc<Creation>)>) -> 
     let mut states = HashMap::new();
     for (name, creation) in creations {
         let end = async {
-            let exists = creation.has_created(&name).await;
-            while exists && metadata.peek().topics.by_name(&name).is_none() {
+            match creation.outcome(&name).await {
+                Err(error) if error.is_retriable() => return CreationState::Pending,
+                Err(_) => return CreationState::Ended,
+                Ok(()) => {}
+            }
+            while metadata.peek().topics.by_name(&name).is_none() {
                 metadata.changed().await;
             }
+            CreationState::Ended
         };
-        let has_ended = timeout_at(creation.began + CREATION_WAIT, end).await.is_ok();
-        states.insert(name, if has_ended { CreationState::Ended } else { CreationState::Pending });
+        let state = timeout_at(creation.began + CREATION_WAIT, end).await.unwrap_or(CreationState::Pending);
+        states.insert(name, state);
     }
     states
 }

@@ -5,12 +5,13 @@ use std::ops::Range;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::produce::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use ottla_protocol::{Acknowledgement, Encoder, Str, encode_acknowledgements};
+use ottla_record::validate::InvalidBatch;
 
 use super::PendingProduce;
 use crate::api::handlers::shared::leaders;
 use crate::api::mistakes::{self, Object};
 use crate::api::response::{ENTRY_BYTES, EncodedResponse, IntoReply, Rejected};
-use crate::broker::partition::{Acks, AppendOutcome, Appended, TopicRef};
+use crate::broker::partition::{Acks, AppendOutcome, Appended, PartitionHandle, TopicRef};
 
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 4;
@@ -60,15 +61,26 @@ impl PendingProduce<'_> {
     #[cold]
     fn response_with_errors(&self) -> ProduceResponse {
         let mut outcomes = self.ticket.take_outcomes();
-        let mut has_reported = false;
+
         let responses = self.topics.iter().map(|NamedTopic { name, id, positions }| {
             let partitions =
                 self.partitions[positions.clone()].iter().zip(&mut outcomes).map(|(index, outcome)| {
                     if !outcome.error.is_ok() {
                         self.count_error(self.topic_ref(*id, name), *index, outcome.error);
                     }
-                    if mistakes::is_mistake(outcome.error) && !std::mem::replace(&mut has_reported, true) {
-                        self.report_mistake(self.topic_ref(*id, name), *index, &outcome);
+                    // The mistakes that validation finds are reported there, with more details.
+                    if matches!(
+                        outcome.error,
+                        ErrorCode::RecordListTooLarge
+                            | ErrorCode::InvalidRequiredAcks
+                            | ErrorCode::InvalidTopicException
+                    ) && let Ok(handle) = self.broker.partitions.find(self.topic_ref(*id, name), *index)
+                    {
+                        self.report_mistake(
+                            &handle,
+                            outcome.error,
+                            outcome.message.as_deref().unwrap_or(outcome.error.name()),
+                        );
                     }
                     partition_response(*index, outcome, self.context.api_version)
                 });
@@ -84,24 +96,22 @@ impl PendingProduce<'_> {
         response
     }
 
-    fn report_mistake(&self, topic: TopicRef<'_>, partition: i32, outcome: &AppendOutcome) {
-        let Ok(handle) = self.broker.partitions.find(topic, partition) else { return };
-        // Why a payload does not match its schema may reveal its content.
-        let reason = if handle.rules.load().schemas.is_some() && outcome.error == ErrorCode::InvalidRecord {
-            Some("a record is invalid, or does not match its schema")
-        } else {
-            let of_record =
-                outcome.record_errors.first().and_then(|it| it.batch_index_error_message.as_deref());
-            of_record.or(outcome.message.as_deref())
+    /// Reports why a batch is invalid. Its response has the same message as Apache Kafka's, which often says less.
+    pub(super) fn report_invalid(&self, handle: &PartitionHandle, invalid: &InvalidBatch) {
+        let reason = match invalid.record_errors.first() {
+            // Why a payload does not match its schema may reveal its content.
+            _ if invalid.error == ErrorCode::InvalidRecord && handle.rules.load().schemas.is_some() => {
+                "a record is invalid, or does not match its schema"
+            }
+            Some(first) => first.message.as_ref().unwrap_or(&invalid.reason),
+            None => &invalid.reason,
         };
-        let details = format_args!("partition {partition}: {}", reason.unwrap_or(outcome.error.name()));
-        mistakes::report(
-            self.broker,
-            &self.context,
-            outcome.error,
-            Object::Topic(&handle.name.topic),
-            details,
-        );
+        self.report_mistake(handle, invalid.error, reason);
+    }
+
+    fn report_mistake(&self, handle: &PartitionHandle, error: ErrorCode, reason: &str) {
+        let details = format_args!("partition {}: {reason}", handle.name.partition);
+        mistakes::report(self.broker, &self.context, error, Object::Topic(&handle.name.topic), details);
     }
 
     fn count_error(&self, topic: TopicRef<'_>, partition: i32, error: ErrorCode) {
