@@ -211,8 +211,8 @@ impl Health {
         }
     }
 
-    /// Returns whether a broker has just responded at the bootstrap address, but none at its advertised address. Nothing
-    /// is known about the quorum then.
+    /// Returns whether a broker has just responded at the bootstrap address, but none at its advertised address.
+    /// Nothing is known about the quorum then.
     pub fn has_wrong_addresses(&self) -> bool {
         let is_unreachable = |node: &NodeHealth| matches!(node.state, NodeState::Unreachable(_));
         self.peers == Peers::Brokers

@@ -1,8 +1,8 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
 //! Modules import downwards only, in this order: `internals`, `development`, `node`, `environment`, `services`, `http`,
-//! `metrics`, `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`,
-//! `quorum`, `negotiation`, `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
+//! `metrics`, `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`,
+//! `storage`, `quorum`, `negotiation`, `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
 //!
 //! The tests are in the package `ottla-server-tests`.
 

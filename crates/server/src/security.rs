@@ -136,8 +136,8 @@ impl Security {
         Ok(None)
     }
 
-    /// Returns whether a node with the same configs would reject a listener's certificate for `host`. Stores that cannot
-    /// be loaded are left to [`Self::load`]. Blocks.
+    /// Returns whether a node with the same configs would reject a listener's certificate for `host`. Stores that
+    /// cannot be loaded are left to [`Self::load`]. Blocks.
     pub fn lacks_host(&self, listener: &str, host: &str) -> bool {
         let load = || {
             let protocol = self.config.security_protocol(listener).filter(|it| it.is_tls())?;

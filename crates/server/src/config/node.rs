@@ -106,7 +106,8 @@ impl Roles {
 
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
-    /// Whether a listener on 127.0.0.1 also binds `::1`. No config sets this; the binary does for its built-in listeners.
+    /// Whether a listener on 127.0.0.1 also binds `::1`. No config sets this; the binary does for its built-in
+    /// listeners.
     pub binds_both_loopbacks: bool,
     pub request_bytes_max: i32,
     /// Most bytes of requests waiting to be processed; `None` is unlimited.

@@ -170,7 +170,8 @@ impl Variables {
         Ok((config, warnings))
     }
 
-    /// Returns whether the variables set configs for another node than the single one. The overrides may name that node.
+    /// Returns whether the variables set configs for another node than the single one. The overrides may name that
+    /// node.
     fn describe_node(&self, overrides: &[String]) -> bool {
         let mut names = self.configs().map(|(_, name, _)| name);
         let mut overridden = overrides.iter().filter_map(|text| Some(text.split_once('=')?.0.trim()));

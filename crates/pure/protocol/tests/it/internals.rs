@@ -1,4 +1,4 @@
-//! Tests of single modules, under the paths of those modules. As unit tests, they would compile the crate a second time.
+//! Tests of single modules, under their paths. As unit tests, they would compile the crate a second time.
 
 mod api {
     mod fetch_references;

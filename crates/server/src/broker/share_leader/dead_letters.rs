@@ -361,8 +361,8 @@ impl DeadLetterWriter {
     }
 }
 
-/// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` drops the original headers,
-/// and then the original key and value. Also returns the number of letters that have their complete original.
+/// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` drops the original
+/// headers, and then the original key and value. Also returns the number of letters that have their complete original.
 fn build_batch(
     group_id: &str,
     source: &PartitionHandle,

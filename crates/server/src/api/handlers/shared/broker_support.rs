@@ -95,8 +95,8 @@ impl Objections {
         Self(objections)
     }
 
-    /// Also objects to new entries of `cordoned.log.dirs` in a request that a client has sent to this controller. Only the
-    /// broker can check its paths.
+    /// Also objects to new entries of `cordoned.log.dirs` in a request that a client has sent to this controller. Only
+    /// the broker can check its paths.
     pub fn at_controller<R: ConfigChanges>(
         mut self,
         node: &Node,

@@ -143,7 +143,7 @@ fn read_code(path: &Path, code: &mut String) {
 
 #[test]
 fn configuration_page_matches_the_config_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../", "docs/configuration.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (written, _) = page.split_once(MARKER).expect("the page contains the marker");
     let expected = format!("{written}{MARKER}{}", reference());
