@@ -35,6 +35,7 @@ mod values;
 pub(crate) mod variables;
 
 pub use authorizer::AuthorizerConfig;
+pub use container_node::default_node_directory_id;
 pub use error::ServerConfigError;
 pub use http::{
     HTTP_LISTENER, HttpConfig, NodeConsoleConfig, PROXY_LISTENER, REGISTRY_LISTENER, RegistryConfig,

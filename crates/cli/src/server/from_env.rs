@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use ottla_commit_log::{RealDisk, read_meta_properties};
 use ottla_server::config::{
     DEFAULT_CLUSTER_ID, FirstElection, ServerConfig, Variables, check_system_properties,
+    default_node_directory_id,
 };
 use ottla_server::storage::{self, FormatOptions};
 use ottla_settings::value::unquoted;
@@ -74,7 +75,11 @@ fn format(config: &ServerConfig, cluster_id: Option<&str>) -> Result<()> {
     super::check_security(config)?;
     let cluster_id = cluster_id.unwrap_or(DEFAULT_CLUSTER_ID);
     let options = FormatOptions { cluster_id: cluster_id.to_owned(), ..FormatOptions::default() };
-    storage::format(&RealDisk, config, &options, ottla_runtime::clock::now(), storage::random_id)?;
+    let new_id = || match config.is_container_default {
+        true => default_node_directory_id(storage::random_id()),
+        false => storage::random_id(),
+    };
+    storage::format(&RealDisk, config, &options, ottla_runtime::clock::now(), new_id)?;
     info!("formatted the log directories for cluster {cluster_id}");
     Ok(())
 }

@@ -145,6 +145,10 @@ fn single_node_does_not_serve_the_data_of_a_node_with_acls() {
     assert!(node.stop(Signal::TERM).success());
     let error = startup_error(&mut single_node(&home));
     assert!(error.contains("ottla-data has the data of a node with ACLs"), "{error}");
+    let error = startup_error(
+        single_node(&home).env_remove("KAFKA_LOG_DIRS").args(["--override", "log.dirs=ottla-data"]),
+    );
+    assert!(error.contains("has the data of a node with ACLs"), "{error}");
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! The single node that a container runs unless its variables describe another node.
 //!
 //! It has no TLS, logins or ACLs, and is its own quorum. It therefore starts neither with a variable that asks for
-//! security, nor on the data of a node that had security or peers.
+//! security, nor on the data of a node that had security or peers. It takes the image's volume by itself only if it has
+//! formatted that, which the id of the directory shows.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_commit_log::{Disk, RealDisk, leftovers, names, read_meta_properties};
 use ottla_metadata::configs::split_listener_prefix;
-use ottla_model::NodeId;
+use ottla_model::{NodeId, Uuid};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_settings::Unapplied;
 use ottla_settings::value::is_off;
@@ -27,8 +28,9 @@ const DIFFERENCES: [(&str, &str); 4] = [
     ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
     ("advertised.listeners", "PLAINTEXT://localhost:9092"),
     ("controller.quorum.voters", "1@127.0.0.1:9093"),
-    ("log.dirs", "/tmp/kraft-combined-logs"),
+    ("log.dirs", DIRECTORY),
 ];
+const DIRECTORY: &str = "/tmp/kraft-combined-logs";
 const CONTROLLER_HOST: &str = "127.0.0.1";
 const CONTROLLER_PORT: u16 = 9093;
 
@@ -43,12 +45,13 @@ const OF_ANOTHER_NODE: [&str; 6] = [
 ];
 
 /// The configs whose values name security protocols.
-const WITH_PROTOCOLS: [&str; 5] = [
+const WITH_PROTOCOLS: [&str; 6] = [
     "advertised.listeners",
     "inter.broker.listener.name",
     "listener.security.protocol.map",
     "listeners",
     "security.inter.broker.protocol",
+    "security.protocol",
 ];
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
@@ -69,6 +72,35 @@ const OF_SECURITY: [&str; 9] = [
 const EVIDENCE_TYPES: [i16; 3] = [0, 18, 27];
 /// The id of the security protocol PLAINTEXT.
 const PLAINTEXT: i16 = 0;
+
+/// The beginning of the name of the snapshot that formatting writes.
+const BOOTSTRAP_SNAPSHOT: &str = "00000000000000000000-0000000000.";
+/// The first bytes of the ids of the directories that the node formats.
+const DIRECTORY_ID_PREFIX: [u8; 5] = *b"ottla";
+
+/// What decides the roles, the id and the quorum of a container's node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NodeKind {
+    /// Nothing does, so it is the node of this module.
+    Default,
+    /// Only the overrides do. They apply to the default node's properties.
+    Overridden,
+    /// A file or the variables do, and no built-in property applies.
+    Described,
+}
+
+/// How the node came by its directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Automatic,
+    Operator,
+}
+
+/// Returns the id for a new directory of a container's default node, given a random one.
+pub fn default_node_directory_id(mut random: Uuid) -> Uuid {
+    random.0[..DIRECTORY_ID_PREFIX.len()].copy_from_slice(&DIRECTORY_ID_PREFIX);
+    random
+}
 
 /// Returns the node's properties before any variable applies.
 pub(super) fn properties() -> Result<Properties, ServerConfigError> {
@@ -97,6 +129,10 @@ pub(super) fn asks_for_security(name: &str, value: &str) -> bool {
 
 /// Adapts the built-in properties to those that variables have set.
 pub(super) fn follow_variables(properties: &mut Properties) {
+    // Compose passes an empty value for a variable that is not set on its host.
+    if properties.value("log.dirs").is_some_and(|value| value.trim().is_empty()) {
+        properties.set(BUILT_IN, "log.dirs", DIRECTORY);
+    }
     if properties.given("log.dir").is_some() && properties.given("log.dirs").is_none() {
         // It would take precedence.
         properties.remove("log.dirs");
@@ -104,7 +140,12 @@ pub(super) fn follow_variables(properties: &mut Properties) {
     let names = properties.value("controller.listener.names").unwrap_or_default();
     let controller = names.split(',').next().unwrap_or_default().trim().to_uppercase();
     add_missing(properties, "listener.security.protocol.map", &controller, "PLAINTEXT");
-    add_missing(properties, "listeners", &controller, &format!("//{CONTROLLER_HOST}:{CONTROLLER_PORT}"));
+    // No other node contacts the controller, so any free port will do.
+    let usual = format!(":{CONTROLLER_PORT}");
+    let is_taken =
+        entries(properties.value("listeners").unwrap_or_default()).any(|entry| entry.ends_with(&usual));
+    let port = if is_taken { 0 } else { CONTROLLER_PORT };
+    add_missing(properties, "listeners", &controller, &format!("//{CONTROLLER_HOST}:{port}"));
     if let Some(listeners) = properties.given("listeners")
         && properties.given("advertised.listeners").is_none()
     {
@@ -143,40 +184,54 @@ pub(super) fn is_writable(directory: &Path) -> bool {
     access(directory, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_ok()
 }
 
-/// Returns whether a directory exists, and has nothing but dot files.
+/// Returns whether a directory exists, and has nothing but dot files and what an interrupted format leaves.
 pub(super) fn is_empty(directory: &Path) -> bool {
-    RealDisk.list(directory).is_ok_and(|entries| leftovers::is_emptied(&entries))
+    let Ok(mut entries) = RealDisk.list(directory) else { return false };
+    let log = metadata_log(directory);
+    let has_only_bootstrap =
+        RealDisk.list(&log).is_ok_and(|files| files.iter().all(|it| it.name.starts_with(BOOTSTRAP_SNAPSHOT)));
+    if has_only_bootstrap {
+        entries.retain(|entry| !log.ends_with(&entry.name) && !entry.name.starts_with("meta.properties."));
+    }
+    leftovers::is_emptied(&entries)
+}
+
+fn metadata_log(directory: &Path) -> PathBuf {
+    directory.join(format!("{}-0", names::METADATA_TOPIC))
 }
 
 /// Returns the error for a directory with another node's data. `sign` says what shows that.
 pub(super) fn foreign_data(directory: &Path, sign: &str) -> Unapplied {
     let reason = format!(
-        "{} has the data of a node {sign}; set KAFKA_LOG_DIRS and the other variables of that node",
+        "{} has the data of a node {sign}; set KAFKA_PROCESS_ROLES, KAFKA_LOG_DIRS and the other variables of that node",
         directory.display()
     );
-    Unapplied::new(BUILT_IN, "log.dirs", reason)
+    Unapplied::new("the default node", "log.dirs", reason)
 }
 
-/// Fails if the node's directory is formatted for another node. `cluster_id` is checked if it is given.
-pub(super) fn check_data(config: &ServerConfig, cluster_id: Option<&str>) -> Result<(), Unapplied> {
+/// Fails if the node's directory is formatted for another node.
+pub(super) fn check_data(config: &ServerConfig, choice: Choice) -> Result<(), Unapplied> {
     let directory = &config.metadata_log_dir;
     let sign = match read_meta_properties(&RealDisk, directory) {
         Ok(None) => None,
         // The start fails with the cause.
-        Err(_) if cluster_id.is_none() => None,
+        Err(_) if choice == Choice::Operator => None,
         Err(error) => Some(format!("that cannot be identified ({error})")),
         Ok(Some(found)) if found.node_id != config.node_id => Some(format!("with the id {}", found.node_id)),
-        Ok(Some(found)) if cluster_id.is_some_and(|id| id != found.cluster_id) => {
-            Some(format!("of cluster {}", found.cluster_id))
+        Ok(Some(found)) => {
+            match found.directory_id.is_some_and(|id| id.0.starts_with(&DIRECTORY_ID_PREFIX)) {
+                false if choice == Choice::Automatic => Some("other than this one".to_owned()),
+                // The node may have been secured or extended since it formatted the directory.
+                is_own => sign_in_metadata(config, is_own),
+            }
         }
-        Ok(Some(_)) => sign_in_metadata(config),
     };
     sign.map_or(Ok(()), |sign| Err(foreign_data(directory, &sign)))
 }
 
 /// Returns what the metadata log has that a node with `config` would not have written, or would not enforce.
-fn sign_in_metadata(config: &ServerConfig) -> Option<String> {
-    let log = config.metadata_log_dir.join(format!("{}-0", names::METADATA_TOPIC));
+fn sign_in_metadata(config: &ServerConfig, has_formatted: bool) -> Option<String> {
+    let log = metadata_log(&config.metadata_log_dir);
     if !log.is_dir() {
         return Some("that is not a controller".to_owned());
     }
@@ -185,7 +240,8 @@ fn sign_in_metadata(config: &ServerConfig) -> Option<String> {
         Err(error) => return Some(format!("whose metadata cannot be read ({error})")),
     };
     let is_own_host = |host: &str| {
-        host == CONTROLLER_HOST
+        has_formatted
+            || host == CONTROLLER_HOST
             || config
                 .advertised_listeners
                 .iter()

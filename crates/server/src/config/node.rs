@@ -52,6 +52,8 @@ pub struct ServerConfig {
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
     pub network: NetworkConfig,
+    /// Whether this is the node that a container runs unless its variables describe another.
+    pub is_container_default: bool,
     pub resources: ResourceConfig,
     pub quorum: QuorumConfig,
     pub metadata_log: MetadataLogConfig,
@@ -553,6 +555,7 @@ impl ServerConfig {
             log_dirs,
             metadata_log_dir,
             network: NetworkConfig::read(values),
+            is_container_default: false,
             resources: ResourceConfig::read(values),
             quorum: QuorumConfig::read(values),
             metadata_log: MetadataLogConfig::read(values),

@@ -9,6 +9,7 @@ use ottla_settings::Unapplied;
 use ottla_settings::value::is_off;
 
 use super::container_node;
+use super::container_node::NodeKind;
 use super::directories::is_formatted;
 use super::node::ServerConfig;
 use super::properties::{BUILT_IN, Properties, Property};
@@ -71,7 +72,10 @@ pub(super) fn unapplied_by_default_node(
     let asks =
         |name: &&str| OF_SECURED_NODE.iter().any(|start| name.starts_with(start)) && !is_of_service(name);
     let reason = "the default node has no TLS, logins or ACLs; set KAFKA_PROCESS_ROLES, KAFKA_LISTENERS and the other required variables";
-    let of_configs = variables.keys().map(String::as_str).filter(|name| sets_security_config(name));
+    let of_configs = variables
+        .keys()
+        .map(String::as_str)
+        .filter(|name| sets_security_config(name) && !is_of_service(name));
     let asking: BTreeSet<_> = enabled(variables).filter(asks).chain(of_configs).collect();
     asking.into_iter().map(|name| Unapplied::new("environment", name, reason)).collect()
 }
@@ -91,9 +95,10 @@ fn enabled(variables: &BTreeMap<String, Secret>) -> impl Iterator<Item = &str> {
 }
 
 /// Uses a volume below `root` if no log directory is set, unless the default directory has data. The volume must be
-/// formatted. Only the single node also takes the image's volume while that is empty.
+/// formatted. Only the default node also takes the image's volume while that is empty.
 pub(super) fn use_volume(
     root: &Path,
+    kind: NodeKind,
     properties: &mut Properties,
     warnings: &mut Vec<String>,
 ) -> Result<(), Unapplied> {
@@ -120,17 +125,17 @@ pub(super) fn use_volume(
     let of_image = root.join(VOLUMES[0]);
     let is_usable = container_node::is_writable(&of_image);
     match formatted {
-        Some(volume) if built_in.is_none() => {
+        Some(volume) if kind == NodeKind::Described => {
             warnings.push(format!("KAFKA_LOG_DIRS is not set: using the data in {}", volume.display()));
             properties.set("the formatted volume", "log.dirs", &volume.display().to_string());
         }
-        Some(volume) if volume != of_image => {
-            return Err(container_node::foreign_data(&volume, "of another image or of the Helm chart"));
+        Some(volume) if volume != of_image || kind == NodeKind::Overridden => {
+            return Err(container_node::foreign_data(&volume, "other than this one"));
         }
         Some(volume) if !is_usable => {
             return Err(container_node::foreign_data(&volume, "and is not writable for this user"));
         }
-        None if built_in.is_none() || !of_image.is_dir() => {}
+        None if kind != NodeKind::Default || !of_image.is_dir() => {}
         None if !is_usable || !container_node::is_empty(&of_image) => warnings.push(format!(
             "{} is {}, so the data is in {default}, and is lost with the container",
             of_image.display(),

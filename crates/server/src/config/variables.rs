@@ -13,6 +13,7 @@ use ottla_model::text::decode_as_java;
 use ottla_settings::Unapplied;
 use ottla_settings::value::{is_off, unquoted};
 
+use super::container_node::{Choice, NodeKind};
 use super::error::ServerConfigError;
 use super::node::ServerConfig;
 use super::properties::Properties;
@@ -30,6 +31,7 @@ pub const SECRETS: &str = "etc/kafka/secrets";
 
 const LISTENERS: &str = "KAFKA_LISTENERS";
 const ADVERTISED_LISTENERS: &str = "KAFKA_ADVERTISED_LISTENERS";
+const JAAS_OPTION: &str = "-Djava.security.auth.login.config";
 
 /// The variables that configure the JVM or its log.
 const JVM_VARIABLES: [&str; 11] = [
@@ -71,7 +73,10 @@ impl Variables {
 
     pub fn new(variables: impl Iterator<Item = (OsString, OsString)>, root: &Path) -> Self {
         let values = variables
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
+            // The first name of an environment file may have its byte order mark.
+            .filter_map(|(name, value)| {
+                Some((name.to_str()?.trim_start_matches('\u{feff}').to_owned(), value))
+            })
             .filter(|(name, _)| name.starts_with("KAFKA_") || name == "CLUSTER_ID")
             .map(|(name, value)| (name, decode_as_java(value.as_encoded_bytes()).into()));
         Self { values: values.collect(), root: root.to_owned() }
@@ -120,9 +125,10 @@ impl Variables {
         let mut properties = file.map(loading::parse_file).transpose()?.unwrap_or_default();
         let mut warnings = Vec::new();
         fragments::remove(&mut properties, &mut warnings);
-        let is_single_node = properties.iter().next().is_none() && !self.describe_node(overrides);
+        let kind =
+            if properties.iter().next().is_none() { self.node_kind(overrides) } else { NodeKind::Described };
         let mut problems = Vec::new();
-        if is_single_node {
+        if kind != NodeKind::Described {
             properties = container_node::properties()?;
             problems =
                 other_images::unapplied_by_default_node(&self.values, |name| self.asks_for_security(name));
@@ -141,51 +147,64 @@ impl Variables {
         }
         problems.extend(other_images::apply_bitnami(&mut properties, &mut warnings));
         self.derive_listeners(&mut properties)?;
-        if is_single_node {
+        if kind == NodeKind::Default {
             container_node::follow_variables(&mut properties);
         }
         self.read_secret_files(&mut properties, &mut warnings)?;
         loading::apply_overrides(&mut properties, overrides)?;
-        problems.extend(other_images::use_volume(&self.root, &mut properties, &mut warnings).err());
+        problems.extend(other_images::use_volume(&self.root, kind, &mut properties, &mut warnings).err());
         let has_roles = properties.get("process.roles").is_some();
         // The error about ZooKeeper mode comes first, because no spelling would help.
         if has_roles || properties.get("zookeeper.connect").is_none() {
             ServerConfigError::check(problems)?;
         }
         let is_on_volume = properties.get("log.dirs").is_some_and(|it| it.place == container_node::VOLUME);
-        let is_from_variable =
-            |name: &&str| properties.get(name).is_some_and(|it| it.place.starts_with("KAFKA_"));
-        let names_directory = ["log.dirs", "log.dir", "metadata.log.dir"].iter().any(is_from_variable);
-        let (config, warnings) = loading::complete(properties, warnings).map_err(|mut error| {
+
+        let (mut config, warnings) = loading::complete(properties, warnings).map_err(|mut error| {
             let note = "note: set KAFKA_PROCESS_ROLES and the other required variables; the single-node defaults \
                         apply only without a file, a node id and a quorum";
             error.problems.extend((!has_roles).then(|| note.to_owned()));
             error
         })?;
-        if is_single_node && (is_on_volume || names_directory) {
-            let cluster_id = is_on_volume.then(|| self.cluster_id().unwrap_or(DEFAULT_CLUSTER_ID));
-            ServerConfigError::check(container_node::check_data(&config, cluster_id).err())?;
+        config.is_container_default = kind == NodeKind::Default;
+        // Without a variable, only an override or a mount can have put other data into the node's directory.
+        if config.is_container_default && (is_on_volume || self.has_kafka_config()) {
+            let choice = if is_on_volume { Choice::Automatic } else { Choice::Operator };
+            ServerConfigError::check(container_node::check_data(&config, choice).err())?;
         }
         ServerConfigError::check(other_images::unapplied_users(&self.values, &config))?;
         Ok((config, warnings))
     }
 
-    /// Returns whether the variables set configs for another node than the single one. The overrides may name that
-    /// node.
-    fn describe_node(&self, overrides: &[String]) -> bool {
-        let mut names = self.configs().map(|(_, name, _)| name);
+    /// Returns the kind of node that the variables and the overrides describe, if there is no file.
+    fn node_kind(&self, overrides: &[String]) -> NodeKind {
         let mut overridden = overrides.iter().filter_map(|text| Some(text.split_once('=')?.0.trim()));
-        match overridden.any(container_node::describes_another_node) {
-            true => names.any(|name| is_kafka_config(&name) || container_node::describes_another_node(&name)),
-            false => names.any(|name| container_node::describes_another_node(&name)),
+        let is_overridden = overridden.any(container_node::describes_another_node);
+        if self.configs().any(|(_, name, _)| container_node::describes_another_node(&name)) {
+            return NodeKind::Described;
+        }
+        match (is_overridden, self.has_kafka_config()) {
+            (false, _) => NodeKind::Default,
+            (true, false) => NodeKind::Overridden,
+            (true, true) => NodeKind::Described,
         }
     }
 
-    /// Returns whether a variable asks for security. Beside none of Kafka's configs it is only ignored, with a warning.
+    /// Returns whether a variable sets a known config, other than those of the HTTP listener.
+    fn has_kafka_config(&self) -> bool {
+        self.configs().any(|(_, name, _)| definition(&name).is_some() && !name.starts_with("http."))
+    }
+
+    /// Returns whether a variable asks for security. Beside none of Kafka's configs, the node only ignores it.
     fn asks_for_security(&self, variable: &str) -> bool {
         let mut own = self.configs().filter(|(other, ..)| *other == variable);
-        own.any(|(_, name, value)| container_node::asks_for_security(&name, unquoted(value).unwrap_or(value)))
-            && self.configs().any(|(_, name, _)| is_kafka_config(&name))
+        let names_jaas_file =
+            variable == "KAFKA_OPTS" && self.get(variable).is_some_and(|it| it.contains(JAAS_OPTION));
+        self.has_kafka_config()
+            && (names_jaas_file
+                || own.any(|(_, name, value)| {
+                    container_node::asks_for_security(&name, unquoted(value).unwrap_or(value))
+                }))
     }
 
     /// Returns a variable that is not blank. An environment file from Windows leaves a carriage return in each value.
@@ -267,11 +286,6 @@ impl Variables {
         }
         Ok(())
     }
-}
-
-/// Returns whether a name is that of a known config, other than those of the HTTP listener.
-fn is_kafka_config(name: &str) -> bool {
-    definition(name).is_some() && !name.starts_with("http.")
 }
 
 /// Returns whether a listener asks for certificates, and would admit those of every CA of the operating system.

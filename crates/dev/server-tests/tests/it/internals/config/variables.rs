@@ -1,6 +1,7 @@
 use std::fs;
 
-use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables};
+use ottla_model::Uuid;
+use ottla_server::config::{ServerConfig, Variables, default_node_directory_id};
 use ottla_server::internals::{MOUNTED_FILE, SECRET_FILES, SECRETS, unescape};
 
 const BROKER: &[&str] = &[
@@ -148,6 +149,8 @@ fn variable_of_security_never_starts_the_single_node() {
         "KAFKA_SECURITY_INTER_BROKER_PROTOCOL=SSL",
         "KAFKA_SASL_ENABLED_MECHANISMS=PLAIN",
         "KAFKA_DELEGATION_TOKEN_SECRET_KEY=k",
+        "KAFKA_SECURITY_PROTOCOL=SASL_SSL",
+        "KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf",
     ] {
         let error = root.error(&[&["KAFKA_NUM_PARTITIONS=3", variable]]);
         assert!(
@@ -155,7 +158,12 @@ fn variable_of_security_never_starts_the_single_node() {
             "{error}"
         );
     }
-    root.load(&[&["KAFKA_AUTHORIZER_CLASS_NAME=", "KAFKA_SSL_CLIENT_AUTH=none"]]);
+    assert!(root.error(&[&["\u{feff}KAFKA_AUTHORIZER_CLASS_NAME=a"]]).contains("has no TLS"));
+    root.load(&[&[
+        "KAFKA_AUTHORIZER_CLASS_NAME=",
+        "KAFKA_SSL_CLIENT_AUTH=none",
+        "KAFKA_SSL_SERVICE_HOST=10.0.0.1",
+    ]]);
 }
 
 #[test]
@@ -165,6 +173,9 @@ fn single_node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
     };
     let emptied = ("var/lib/kafka/data/.ottla-checks", "");
     assert!(directory(&[emptied], &[]).ends_with("var/lib/kafka/data"));
+    let interrupted =
+        ("var/lib/kafka/data/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", "");
+    assert!(directory(&[interrupted], &[]).ends_with("var/lib/kafka/data"));
     assert!(directory(&[emptied], &["KAFKA_LOG_DIR=/own"]).ends_with("own"));
     assert!(directory(&[emptied], BROKER).ends_with("kafka-logs"));
     for other in ["var/lib/kafka/data/notes.txt", "tmp/kraft-combined-logs/meta.properties"] {
@@ -174,17 +185,27 @@ fn single_node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
 
 #[test]
 fn single_node_uses_a_formatted_volume_only_if_it_is_its_own() {
-    let with = |node: i32, cluster: &str| {
-        let identity = format!("version=1\nnode.id={node}\ncluster.id={cluster}\n");
+    let with = |node: i32, directory: Uuid| {
+        let identity = format!("version=1\nnode.id={node}\ncluster.id=c\ndirectory.id={directory}\n");
         Root::with(&[
             ("var/lib/kafka/data/meta.properties", &identity),
             ("var/lib/kafka/data/__cluster_metadata-0/quorum-state", ""),
         ])
     };
-    assert!(with(1, DEFAULT_CLUSTER_ID).load(&[]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
-    assert!(with(1, "c").load(&[&["CLUSTER_ID=c"]]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
-    assert!(with(1, "c").error(&[]).contains("has the data of a node of cluster c"));
-    assert!(with(2, DEFAULT_CLUSTER_ID).error(&[]).contains("has the data of a node with the id 2"));
+    let other = Uuid::from_u128(7 << 64);
+    let own = default_node_directory_id(other);
+    for variables in [&[][..], &["KAFKA_LOG_DIRS=\r"]] {
+        assert!(with(1, own).load(&[variables]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
+        assert!(with(1, other).error(&[variables]).contains("has the data of a node other than this one"));
+        assert!(with(2, own).error(&[variables]).contains("has the data of a node with the id 2"));
+    }
+}
+
+#[test]
+fn node_that_only_overrides_describe_does_not_take_the_empty_volume() {
+    let root = Root::with(&[("var/lib/kafka/data/.keep", "")]);
+    let (config, _) = root.variables(&[]).load(None, &["process.roles=broker,controller".into()]).unwrap();
+    assert!(config.log_dirs[0].ends_with("kraft-combined-logs") && !config.is_container_default);
 }
 
 #[test]
