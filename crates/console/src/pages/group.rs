@@ -101,6 +101,7 @@ fn chart(session: &Session, id: &str, lag: Option<i64>) -> Charts {
 pub async fn offsets(visit: &Visit) -> Outcome {
     let (listed, view) = describe(visit).await?;
     let (partitions, paused) = ottla_admin::pause::lag(visit.admin(), &view).await?;
+    let known_pauses = paused.clone();
     let paused = paused.unwrap_or_default();
     let times = time_lag(visit, &view, &partitions).await;
     let deliveries =
@@ -110,7 +111,7 @@ pub async fn offsets(visit: &Visit) -> Outcome {
         visit.admin(),
         &view,
         &partitions,
-        Some(&paused),
+        known_pauses.as_ref(),
         visit.detail_timeout(),
     )
     .await;

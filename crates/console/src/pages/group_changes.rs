@@ -70,7 +70,7 @@ pub async fn reset(visit: &Visit) -> Outcome {
         let (partitions, to) = reviewed(visit)?;
         if visit.params.has("live") {
             basis(visit, &partitions, None).await?;
-            live_reset::apply(visit, id, &partitions, &to).await?;
+            live_reset::apply(visit, id, partitions.clone(), to).await?;
         } else {
             let plan = ResetPlan::checked(admin, kind, id, &partitions, &to).await?;
             basis(visit, &partitions, Some(&plan)).await?;
@@ -177,14 +177,16 @@ fn review(visit: &Visit, plan: &ResetPlan, pausing: Pausing, basis: &str) -> Out
     };
     let page = subpage(&plan.group, "Reset offsets");
     let (page, button, live) = match pausing {
-        Pausing::Needed => (page.with(live_reset::notice(visit)), "Pause and reset", "yes"),
-        Pausing::Unneeded => (page, "Reset offsets", ""),
+        Pausing::Needed => {
+            (page.with(live_reset::notice(visit)), "Pause and reset", live_reset::positions(plan))
+        }
+        Pausing::Unneeded => (page, "Reset offsets", String::new()),
     };
     Form::review(visit, button, visit.url().with("csrf", ""))
         .dangerous()
         .hidden("plan", entries.collect::<Vec<_>>().join(","))
         .hidden("basis", basis)
-        .hidden("live", live)
+        .hidden("live", &live)
         .text(effect)
         .fact("Group", Cell::code(&plan.group))
         .fact("Partitions", Cell::count(plan.partitions.len() as i64))

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use ottla_admin::live_reset::{COMMIT_TIME, LiveReset};
+use ottla_admin::live_reset::LiveReset;
 use ottla_admin::offsets::Leaderless;
 use ottla_admin::pause::{self, Pausable};
 use ottla_admin::reset::{ResetPlan, ResetTo};
 use ottla_admin::{Error, units};
+use ottla_client::Admin;
 use ottla_client::admin::GroupType;
 use ottla_model::TopicPartition;
 use tokio::time::Instant;
@@ -19,6 +20,8 @@ use crate::visit::Visit;
 /// The members have this many times `default.api.timeout.ms` to release the partitions. The request's own limit leaves
 /// time for the other steps.
 const WAIT_API_TIMEOUTS: u32 = 5;
+/// Stands for a partition without a committed offset.
+const NO_OFFSET: i64 = -1;
 
 /// Whether a reset pauses its partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,37 +58,79 @@ pub async fn plan(
 
 /// Returns the notice that explains the pause on the review.
 pub fn notice(visit: &Visit) -> Notice {
-    let [wait, end] = [wait(visit), wait(visit) + COMMIT_TIME].map(|it| units::period(it.as_millis() as i64));
+    let wait = units::period(wait(visit).as_millis() as i64);
     Notice::new(Tone::Warn, "The group is running").lines([
         format!(
             "The reset pauses these partitions, waits up to {wait} for their release, and then resumes them."
         ),
-        "It commits the new offsets below, even if the group has read on since this review.".to_owned(),
-        format!("If you leave the page before it has finished, the pause ends by itself after {end}."),
+        "It commits the new offsets below. It changes nothing if the group has meanwhile moved back, or has passed an offset \
+         that was to move it forward.".to_owned(),
     ])
 }
 
-/// Commits the reviewed offsets during a pause.
+/// Returns the value of the review's field `live`: the current offset of each partition, or -1.
+pub fn positions(plan: &ResetPlan) -> String {
+    let positions = plan.partitions.values().map(|reset| reset.old.unwrap_or(NO_OFFSET).to_string());
+    positions.collect::<Vec<_>>().join(",")
+}
+
+/// Commits the reviewed offsets during a pause. It completes even if the request is cancelled, so that no pause stays.
 pub async fn apply(
     visit: &Visit,
     id: &str,
+    partitions: Vec<TopicPartition>,
+    to: ResetTo,
+) -> Result<(), Failure> {
+    let positions: Option<Vec<i64>> = visit.params.get("live").split(',').map(|it| it.parse().ok()).collect();
+    let reviewed = positions
+        .filter(|positions| positions.len() == partitions.len())
+        .ok_or_else(|| Failure::invalid("The reviewed offsets are missing. Review the reset again."))?;
+    let admin = visit.admin().clone();
+    let id = id.to_owned();
+    let wait = wait(visit);
+    let reset = tokio::spawn(async move { reset(&admin, &id, &partitions, &to, &reviewed, wait).await });
+    reset.await.expect("invariant: the reset is neither cancelled nor does it panic")
+}
+
+/// Fails if a plan would skip more records than its review has shown, or would rewind where that moved forward.
+fn check_against_review(plan: &ResetPlan, reviewed: &[i64]) -> Result<(), Failure> {
+    for ((partition, reset), &shown) in plan.partitions.iter().zip(reviewed) {
+        let current = reset.old.unwrap_or(NO_OFFSET);
+        let skips_more = current < shown && current < reset.new;
+        let rewinds = shown <= reset.new && reset.new < current;
+        if skips_more || rewinds {
+            return Err(Failure::invalid(format!(
+                "The group has moved from offset {shown} to {current} in {partition} since the review, so nothing was \
+                 changed. Review the reset again, or pause the group first."
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn reset(
+    admin: &Admin,
+    id: &str,
     partitions: &[TopicPartition],
     to: &ResetTo,
+    reviewed: &[i64],
+    wait: Duration,
 ) -> Result<(), Failure> {
-    let admin = visit.admin();
     let group = Pausable::find(admin, id).await?;
     if group.kind == GroupType::Share {
         return Err(Failure::invalid("A share group cannot be reset while it runs. Stop its members first."));
     }
-    let live = LiveReset::new(admin, &group, id, partitions, wait(visit));
-    let deadline = Instant::now() + wait(visit);
+    let live = LiveReset::new(admin, &group, id, partitions, wait);
+    let deadline = Instant::now() + wait;
     let planned = async {
         group.await_release(&live.entries, deadline, |_| ()).await?;
-        ResetPlan::of_running(admin, id, partitions, to).await
+        let plan = ResetPlan::of_running(admin, id, partitions, to).await?;
+        check_against_review(&plan, reviewed)?;
+        Ok::<_, Failure>(plan)
     };
     let outcome = live.run(planned).await;
     let until = units::time(live.end.0);
-    match (outcome.reset.map_err(Failure::from), outcome.resumed.map_err(Failure::from)) {
+    match (outcome.reset, outcome.resumed.map_err(Failure::from)) {
         (Ok(_), Ok(())) => Ok(()),
         (Err(failure), Ok(())) => Err(failure),
         (Err(failure), Err(_)) => {

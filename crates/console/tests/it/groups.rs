@@ -330,3 +330,25 @@ async fn waiting_records_appear_on_the_pages_of_their_share_group_and_topic() {
     assert_eq!((records.records().len(), records.text().matches("Not due").count()), (2, 1));
     browser.get("/topics/delayed/partitions").await.shows(200, "Delivery delay 10 min");
 }
+
+#[tokio::test]
+async fn reset_of_a_running_group_neither_skips_nor_repeats_what_its_review_has_not_shown() {
+    let world = world().await;
+    commit(&world, "g", 4).await;
+    let mut browser = world.console(|_| {});
+    let mut consumer = member_at_the_end(&world).await;
+    let forward = browser.fill("/group/reset?id=g", &[("to", "shift"), ("at", "1")]).await;
+    consumer.commit().await.unwrap();
+    let latest = browser.fill("/group/reset?id=g", &[("to", "latest")]).await;
+    browser.fill("/group/pause?id=g", &[]).await.shows(200, "Paused.");
+    let steps = async {
+        browser.submit(&forward, &[]).await.shows(400, "moved from offset 4 to 10");
+        // Another operator rewinds the group.
+        commit(&world, "g", 0).await;
+        browser.submit(&latest, &[]).await.shows(400, "moved from offset 10 to 0");
+    };
+    tokio::select! {
+        () = steps => {}
+        records = consumer.next() => panic!("the paused member has read {records:?}"),
+    }
+}
