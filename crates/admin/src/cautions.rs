@@ -45,14 +45,14 @@ impl fmt::Display for Caution {
             Self::NoOffset => write!(f, "there is no committed offset, and {NEEDS_OFFSET}"),
             Self::NeverCommitted(count) => write!(
                 f,
-                "the log has {}, and the owner has never committed an offset; if that lasts, it may be failing at its \
-                 first record, or exceeding max.poll.interval.ms",
+                "the log has {}, and the owner has never committed an offset: either it has read nothing yet, as with \
+                 auto.offset.reset=latest, or it fails or exceeds max.poll.interval.ms at its first record",
                 plural(*count as usize, "record")
             ),
             Self::Unassigned => write!(
                 f,
-                "there is no owner, although a member subscribes to the topic; some clients assign only the topics of \
-                 the group's leader, so give all members the same subscription"
+                "there is no owner, although a member subscribes to the topic: either the group's leader has not noticed the \
+                 partition yet, or it assigns only its own topics, and all members need the same subscription"
             ),
             Self::PausedWithoutOffset => {
                 write!(
@@ -92,7 +92,10 @@ pub async fn fetch(
     };
     let caution = |row: &PartitionLag<'_>| match &row.committed {
         None if is_paused(row) => Some(Caution::PausedWithoutOffset),
-        _ if !is_paused(row) && view.subscribes_without_owner(row) == Some(true) => Some(Caution::Unassigned),
+        // A pause that this client may not read would explain it.
+        _ if paused.is_some() && !is_paused(row) && view.subscribes_without_owner(row) == Some(true) => {
+            Some(Caution::Unassigned)
+        }
         None if is_delayed(row) => Some(Caution::NoOffset),
         None => {
             let records = row.end? - starts.get(&row.partition)?.as_ref()?.offset.0;

@@ -75,6 +75,8 @@ fn summarize(coordinator: &GroupCoordinator, id: &Str, group: &Group) -> Option<
     };
     let ownership = |topic: &Str, partition: i32| match (&group.body, &assigned) {
         (_, Some(assigned)) if assigned.contains(&(topic.clone(), partition)) => Ownership::Owned,
+        // After a pause, the members have yet to rejoin.
+        (Some(Body::Classic(group)), _) if group.withheld.covers(topic, partition) => Ownership::Owned,
         (Some(body), Some(_)) if body.is_subscribed_to(topic) => Ownership::Unassigned,
         (_, Some(_)) => Ownership::Unsubscribed,
         // The coordinator's own assignors leave out no partition.
