@@ -1,7 +1,7 @@
 //! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
 mod brokers;
-pub(crate) mod cancelled;
+mod cancelled;
 mod plan;
 mod redact;
 pub(crate) mod risks;

@@ -2,7 +2,6 @@
 
 pub use crate::acls::{ALLOW_EVERYONE, SUPER_USERS, decide};
 pub use crate::balancer::can_stop::{Effect, Suspects, effect};
-pub use crate::configs::cancelled::cancelled;
 pub use crate::configs::risks::{Transition, Values};
 pub use crate::filter::document::PATH_NAMES_MAX;
 pub use crate::filter::number::compare;

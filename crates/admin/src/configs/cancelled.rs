@@ -16,6 +16,9 @@ const BY_SEGMENT: [(&str, &str); 4] = [
     ("local.retention.bytes", "segment.bytes"),
 ];
 
+/// The lowest `segment.bytes` that brokers accept.
+const SEGMENT_BYTES_MIN: i64 = 1 << 20;
+
 /// Each config that applies only if another one has a value or list entry, with that config and that value.
 const CONDITIONAL: [(&str, &str, &str); 7] = [
     ("retention.ms", POLICY, "delete"),
@@ -27,9 +30,9 @@ const CONDITIONAL: [(&str, &str, &str); 7] = [
     ("local.retention.bytes", tiering::ENABLE, "true"),
 ];
 
-/// Describes the configs that others cancel, given a topic's `values` in effect. Only what `is_set` in this change is
-/// reported, and nothing that depends on an unknown value.
-pub fn cancelled(topic: &str, values: &Values, is_set: impl Fn(&str) -> bool) -> Vec<String> {
+/// Describes the configs that others cancel, given a topic's `values` in effect. A pair of configs is reported only
+/// if one of them `is_changed`, and if both values are known.
+pub fn cancelled(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool) -> Vec<String> {
     let finite = |name| limit(values, name).filter(|limit| *limit < i64::MAX);
     let unmet_condition = |name: &str| {
         CONDITIONAL
@@ -37,7 +40,13 @@ pub fn cancelled(topic: &str, values: &Values, is_set: impl Fn(&str) -> bool) ->
             .find(|(config, other, value)| *config == name && has(values, other, value) == Some(false))
     };
     let mut sentences = Vec::new();
-    for (name, ..) in CONDITIONAL.into_iter().filter(|(name, ..)| is_set(name) && finite(name).is_some()) {
+    let is_default = |name: &str| {
+        table::all_topic().any(|it| it.name == name && it.default == values.get(name).map(String::as_str))
+    };
+    let is_affected = |&(name, other, _): &(&'static str, &str, &str)| {
+        finite(name).is_some() && (is_changed(name) || is_changed(other) && !is_default(name))
+    };
+    for (name, ..) in CONDITIONAL.into_iter().filter(is_affected) {
         if let Some((_, other, value)) = unmet_condition(name) {
             let current = values[*other].escape_debug();
             let verb = if *other == POLICY { "include" } else { "be" };
@@ -48,7 +57,8 @@ pub fn cancelled(topic: &str, values: &Values, is_set: impl Fn(&str) -> bool) ->
     }
     for (name, of_segment) in BY_SEGMENT.into_iter().filter(|(name, _)| unmet_condition(name).is_none()) {
         let Some((retained, segment)) = finite(name).zip(limit(values, of_segment)) else { continue };
-        if retained < segment && (is_set(name) || is_set(of_segment)) {
+        let is_smallest = of_segment == "segment.bytes" && segment <= SEGMENT_BYTES_MIN;
+        if retained < segment && (is_changed(name) || is_changed(of_segment)) && !is_smallest {
             sentences.push(format!(
                 "in {topic}, {name} deletes only whole segments, and {of_segment} is {}: a partition that is written to \
                  can keep up to that much more than {}; lower {of_segment} too",
@@ -62,7 +72,10 @@ pub fn cancelled(topic: &str, values: &Values, is_set: impl Fn(&str) -> bool) ->
 
 /// Describes the configs of a new topic that others cancel, including those that it inherits from the brokers.
 pub async fn cancelled_in_new_topic(admin: &Admin, topic: &NewTopic) -> Vec<String> {
-    let is_set = |name: &str| topic.configs.iter().any(|(other, _)| other == name);
+    // A new topic's policy cancels nothing that was in effect.
+    let is_set = |name: &str| {
+        ![POLICY, tiering::ENABLE].contains(&name) && topic.configs.iter().any(|(other, _)| other == name)
+    };
     if !CONDITIONAL.iter().any(|(name, ..)| is_set(name)) && !BY_SEGMENT.iter().any(|(_, name)| is_set(name))
     {
         return Vec::new();

@@ -75,8 +75,12 @@ impl ConfigPlan {
         });
         let mut caveats: Vec<_> = transitions.first().into_iter().flat_map(Transition::caveats).collect();
         if let Some(transition) = transitions.first().filter(|_| resource.kind == Kind::Topic) {
-            let is_set = |name: &str| set.iter().any(|(other, _)| other == name);
-            caveats.extend(cancelled(&resource.name, &transition.new, is_set));
+            // Deleting a limit asks for nothing, but deleting its segment's config can cancel it.
+            let is_changed = |name: &str| {
+                transition.changed.contains(name)
+                    && (name.starts_with("segment.") || !delete.iter().any(|it| it == name))
+            };
+            caveats.extend(cancelled(&resource.name, &transition.new, is_changed));
         }
         Self { changes: changes.collect(), risks: change.risks(&transitions).await, caveats }
     }

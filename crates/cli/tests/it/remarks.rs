@@ -226,10 +226,15 @@ fn retention_that_another_config_cancels_is_reported() {
         "topics create c --config retention.ms=1h --config segment.ms=10m",
         "topics set c retention.ms=30d",
         "topics set t flush.ms=5",
+        "topics set t segment.bytes=1MiB",
+        "topics create d --config cleanup.policy=compact",
     ] {
         let output = crate::commands::with_notes(&at, words).output().unwrap();
         assert!(output.status.success() && !crate::stderr(&output).contains("warning"), "{output:?}");
     }
+    remarks(&at, "topics set a cleanup.policy=compact --yes", 0, "retention.ms has no effect");
+    prints(&at, "topics create e --config retention.ms=1h --config segment.ms=10m");
+    remarks(&at, "topics unset e segment.ms --yes", 0, "segment.ms is 7 d");
 }
 
 #[test]
