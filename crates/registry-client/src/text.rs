@@ -14,6 +14,8 @@ const OTHER_KEYWORDS: &str = "type description default examples $comment $anchor
     maxContains uniqueItems propertyNames unevaluatedProperties minProperties maxProperties dependencies \
     dependentRequired dependentSchemas if then else multipleOf exclusiveMinimum exclusiveMaximum contentEncoding \
     contentMediaType contentSchema readOnly writeOnly deprecated";
+/// The keywords that constrain nothing, and are common names of fields in data.
+const ANNOTATIONS: [&str; 4] = ["title", "description", "default", "examples"];
 const AVRO_TYPES: [&str; 10] =
     ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 
@@ -60,13 +62,16 @@ pub fn enveloped(text: &str) -> Option<Result<Definition, StoreError>> {
     }))
 }
 
-/// Returns whether the text is a JSON object with fields, of which none is a keyword of Avro or JSON Schema. That is
-/// usually a record, or a registry's error.
+/// Returns whether the text is a JSON object with a field that is no keyword of Avro or JSON Schema, and with no
+/// keyword that constrains anything. That is usually a record, or a registry's error.
 pub fn lacks_keywords(text: &str) -> bool {
     leading_object(text).is_some_and(|object| {
-        object.members().next().is_some()
-            && !has_keyword(object, JSON_KEYWORDS)
-            && !has_keyword(object, OTHER_KEYWORDS)
+        let is_annotation = |name: &str| ANNOTATIONS.contains(&name);
+        let is_keyword = |name: &str| {
+            JSON_KEYWORDS.split_whitespace().chain(OTHER_KEYWORDS.split_whitespace()).any(|it| it == name)
+        };
+        object.members().any(|(name, _)| !is_annotation(&name))
+            && object.members().all(|(name, _)| is_annotation(&name) || !is_keyword(&name))
     })
 }
 

@@ -225,6 +225,8 @@ fn saved_response_gives_the_schema_inside_it_and_data_is_no_schema() {
     }
     shell.write("error.json", r#"{"error_code":40401,"message":"Subject 's' not found."}"#);
     shell.fails("ottla schemas register json-copy error.json", 2, &["has no keyword", "--type json"]);
+    shell.write("record.json", r#"{"id":1,"title":"Book"}"#);
+    shell.fails("ottla schemas register record record.json", 2, &["has no keyword"]);
     shell.prints("ottla schemas register anything error.json --type json");
 }
 
