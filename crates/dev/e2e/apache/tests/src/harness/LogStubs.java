@@ -5,15 +5,17 @@ import java.util.Optional;
 import kafka.cluster.Partition;
 import kafka.server.ReplicaManager;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource.Type;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.metadata.PartitionRegistration;
+import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.LogManager;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import org.mockito.invocation.InvocationOnMock;
 import scala.Option;
 import scala.jdk.javaapi.OptionConverters;
 
-/** A broker's replicas and logs, answered from its log directories and its metadata log. */
+/** A broker's replicas and logs, answered from its log directories, its metadata log and DescribeConfigs. */
 public final class LogStubs {
     private LogStubs() {}
 
@@ -54,6 +56,7 @@ public final class LogStubs {
                 .on("dir", call -> directory)
                 .on("parentDir", call -> directory.getParent())
                 .on("topicPartition", call -> partition)
+                .on("config", call -> new LogConfig(node.reportedConfig().describe(Type.TOPIC, partition.topic())))
                 .on("logEndOffset", call -> new Segments(directory.toPath()).logEndOffset())
                 .build());
     }

@@ -77,6 +77,10 @@ public final class Node {
         return reportedConfig.current();
     }
 
+    ReportedConfig reportedConfig() {
+        return reportedConfig;
+    }
+
     public MetadataView view() {
         return view;
     }

@@ -1,23 +1,27 @@
 package harness;
 
-import java.io.IOException;
-import java.nio.file.Files;
-import java.nio.file.NoSuchFileException;
 import java.time.Duration;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import java.util.stream.Collectors;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
 import kafka.server.KafkaApis;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.config.ConfigResource.Type;
 import org.apache.kafka.common.config.TopicConfig;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.controller.Controller;
 import org.apache.kafka.controller.ResultOrError;
+import org.apache.kafka.coordinator.group.GroupConfig;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.image.loader.MetadataLoader;
+import org.apache.kafka.raft.FileQuorumStateStore;
+import org.apache.kafka.raft.KafkaRaftClient;
+import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.common.ApiMessageAndVersion;
@@ -39,7 +43,7 @@ public final class NodeStubs {
             .build();
         @SuppressWarnings("unchecked") // A class literal has no type argument.
         KafkaRaftManager<ApiMessageAndVersion> raftManager =
-            Stub.of(KafkaRaftManager.class).on("raftLog", call -> log).build();
+            Stub.of(KafkaRaftManager.class).on("raftLog", call -> log).on("client", call -> raftClient(node)).build();
         node.shared().loader_$eq(loader);
         node.shared().raftManager_$eq(raftManager);
     }
@@ -66,7 +70,10 @@ public final class NodeStubs {
             TopicConfig.CLEANUP_POLICY_CONFIG, TopicConfig.CLEANUP_POLICY_COMPACT,
             TopicConfig.COMPRESSION_TYPE_CONFIG, "producer",
             TopicConfig.SEGMENT_BYTES_CONFIG, node.staticConfig().getInt("offsets.topic.segment.bytes").toString());
-        return Stub.of(GroupCoordinator.class).on("groupMetadataTopicConfigs", call -> topicConfigs).build();
+        return Stub.of(GroupCoordinator.class)
+            .on("groupMetadataTopicConfigs", call -> topicConfigs)
+            .on("groupConfig", call -> groupConfig(node, call.getArgument(0)))
+            .build();
     }
 
     public static Controller controller(Node node) {
@@ -84,16 +91,28 @@ public final class NodeStubs {
             && node.staticConfig().getList("group.coordinator.rebalance.protocols").contains("consumer");
     }
 
-    private static boolean isActiveController(Node node) throws IOException {
-        if (!node.runs(Role.CONTROLLER)) {
-            return false;
+    /** Returns a group's configs in effect, if it has any of its own. */
+    private static Optional<GroupConfig> groupConfig(Node node, String group) throws InterruptedException {
+        if (node.view().image().configs().configMapForResource(new ConfigResource(Type.GROUP, group)).isEmpty()) {
+            return Optional.empty();
         }
-        try {
-            String quorumState = Files.readString(node.view().directory().resolve("quorum-state"));
-            return quorumState.contains("\"leaderId\":" + node.id() + ",");
-        } catch (NoSuchFileException beforeFirstElection) {
-            return false;
-        }
+        return Optional.of(new GroupConfig(node.reportedConfig().describe(Type.GROUP, group)));
+    }
+
+    private static KafkaRaftClient<?> raftClient(Node node) {
+        return Stub.of(KafkaRaftClient.class).on("leaderAndEpoch", call -> storedLeader(node)).build();
+    }
+
+    private static boolean isActiveController(Node node) {
+        return node.runs(Role.CONTROLLER) && storedLeader(node).isLeader(node.id());
+    }
+
+    /** Returns the leader of the quorum in the node's file {@code quorum-state}. */
+    private static LeaderAndEpoch storedLeader(Node node) {
+        return new FileQuorumStateStore(node.view().directory().resolve("quorum-state").toFile())
+            .readElectionState()
+            .map(state -> new LeaderAndEpoch(state.optionalLeaderId(), state.epoch()))
+            .orElse(LeaderAndEpoch.UNKNOWN);
     }
 
     private static CompletableFuture<Void> awaitUnfencedBrokers(Node node, int count) throws InterruptedException {

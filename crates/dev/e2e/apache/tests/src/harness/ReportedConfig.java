@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
+import java.util.stream.Collectors;
 import kafka.server.KafkaConfig;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AdminClientConfig;
@@ -67,6 +68,21 @@ final class ReportedConfig {
             update();
         }
         return config;
+    }
+
+    /** Returns the configs in effect for a topic or a group, as the cluster reports them now. */
+    Map<String, String> describe(ConfigResource.Type type, String name) throws InterruptedException {
+        if (!USABLE_PROTOCOLS.contains(node.staticConfig().interBrokerSecurityProtocol())) {
+            throw Unsupported.raise("calls KafkaBroker.config for a " + type + ", and has no credentials");
+        }
+        ConfigResource resource = new ConfigResource(type, name);
+        try (Admin admin = Admin.create(clientConfigs())) {
+            return admin.describeConfigs(List.of(resource)).all().get().get(resource).entries().stream()
+                .filter(entry -> entry.value() != null)
+                .collect(Collectors.toMap(ConfigEntry::name, ConfigEntry::value));
+        } catch (ExecutionException e) {
+            throw new IllegalStateException("cannot describe the configs of " + resource, e);
+        }
     }
 
     private Map<String, String> logged() {

@@ -1,5 +1,6 @@
 package harness;
 
+import java.lang.reflect.Modifier;
 import java.util.HashMap;
 import java.util.Map;
 import org.mockito.MockMakers;
@@ -31,8 +32,9 @@ final class Stub<T> {
     }
 
     T build() {
-        // The default mock maker would instrument the class itself, which is much slower.
-        var settings = Mockito.withSettings().mockMaker(MockMakers.SUBCLASS).stubOnly().defaultAnswer(this::answer);
+        // Instrumenting the class itself is much slower, so that is done only if it can have no subclass.
+        String maker = Modifier.isFinal(type.getModifiers()) ? MockMakers.INLINE : MockMakers.SUBCLASS;
+        var settings = Mockito.withSettings().mockMaker(maker).stubOnly().defaultAnswer(this::answer);
         return Mockito.mock(type, settings);
     }
 
