@@ -63,8 +63,9 @@ pub fn notice(visit: &Visit) -> Notice {
         format!(
             "The reset pauses these partitions, waits up to {wait} for their release, and then resumes them."
         ),
-        "It commits the new offsets below. It changes nothing if the group has meanwhile moved back, or has passed an offset \
-         that was to move it forward.".to_owned(),
+        "A partition that moves back also repeats the records that the group reads until then. Any other keeps its \
+         offset if the group passes the new one."
+            .to_owned(),
     ])
 }
 
@@ -92,17 +93,19 @@ pub async fn apply(
     reset.await.expect("invariant: the reset is neither cancelled nor does it panic")
 }
 
-/// Fails if a plan would skip more records than its review has shown, or would rewind where that moved forward.
-fn check_against_review(plan: &ResetPlan, reviewed: &[i64]) -> Result<(), Failure> {
-    for ((partition, reset), &shown) in plan.partitions.iter().zip(reviewed) {
+/// Fails if a plan would skip more records than its review has shown. A partition that was not to be rewound keeps its
+/// offset if the group has read past the new one.
+fn fit_to_review(plan: &mut ResetPlan, reviewed: &[i64]) -> Result<(), Failure> {
+    for ((partition, reset), &shown) in plan.partitions.iter_mut().zip(reviewed) {
         let current = reset.old.unwrap_or(NO_OFFSET);
-        let skips_more = current < shown && current < reset.new;
-        let rewinds = shown <= reset.new && reset.new < current;
-        if skips_more || rewinds {
+        if current < shown && current < reset.new {
             return Err(Failure::invalid(format!(
                 "The group has moved from offset {shown} to {current} in {partition} since the review, so nothing was \
-                 changed. Review the reset again, or pause the group first."
+                 changed. Review the reset again."
             )));
+        }
+        if shown <= reset.new {
+            reset.new = reset.new.max(current);
         }
     }
     Ok(())
@@ -124,8 +127,8 @@ async fn reset(
     let deadline = Instant::now() + wait;
     let planned = async {
         group.await_release(&live.entries, deadline, |_| ()).await?;
-        let plan = ResetPlan::of_running(admin, id, partitions, to).await?;
-        check_against_review(&plan, reviewed)?;
+        let mut plan = ResetPlan::of_running(admin, id, partitions, to).await?;
+        fit_to_review(&mut plan, reviewed)?;
         Ok::<_, Failure>(plan)
     };
     let outcome = live.run(planned).await;

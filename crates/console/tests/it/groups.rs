@@ -342,7 +342,9 @@ async fn reset_of_a_running_group_neither_skips_nor_repeats_what_its_review_has_
     let latest = browser.fill("/group/reset?id=g", &[("to", "latest")]).await;
     browser.fill("/group/pause?id=g", &[]).await.shows(200, "Paused.");
     let steps = async {
-        browser.submit(&forward, &[]).await.shows(400, "moved from offset 4 to 10");
+        browser.submit(&forward, &[]).await.shows(200, "Reset the offsets of 1 partition.");
+        let review = browser.fill("/group/reset?id=g", &[("to", "latest")]).await;
+        assert_eq!(review.rows(), ["t 0 10 10 0"], "the group had passed the reviewed offset 5");
         // Another operator rewinds the group.
         commit(&world, "g", 0).await;
         browser.submit(&latest, &[]).await.shows(400, "moved from offset 10 to 0");
