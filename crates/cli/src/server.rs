@@ -185,6 +185,8 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
     raise_descriptors_max();
+    config::protect_from_default_node(&config)
+        .with_context(|| format!("write to {}", config.metadata_log_dir.display()))?;
     let _label = crate::node_label::publish(&config);
     let (runtime, (count, placement)) = (start_runtime("ottla", 1)?, size_for_machine(&mut config));
     let threads =

@@ -35,7 +35,7 @@ mod values;
 pub(crate) mod variables;
 
 pub use authorizer::AuthorizerConfig;
-pub use container_node::default_node_directory_id;
+pub use container_node::{default_node_directory_id, protect_from_default_node};
 pub use error::ServerConfigError;
 pub use http::{
     HTTP_LISTENER, HttpConfig, NodeConsoleConfig, PROXY_LISTENER, REGISTRY_LISTENER, RegistryConfig,

@@ -152,6 +152,21 @@ fn single_node_does_not_serve_the_data_of_a_node_with_acls() {
 }
 
 #[test]
+fn single_node_does_not_take_its_directory_back_from_a_node_with_an_authorizer() {
+    let home = Home::new();
+    let run = |command: &mut Command| assert!(start(command).stop(Signal::TERM).success());
+    run(&mut single_node(&home));
+    let mut described = command(&home);
+    run(described.env("KAFKA_NODE_ID", "1").env("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@127.0.0.1:0"));
+    run(&mut single_node(&home));
+    described.env("KAFKA_AUTHORIZER_CLASS_NAME", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    run(described.env("KAFKA_SUPER_USERS", "User:ANONYMOUS"));
+    let error = startup_error(&mut single_node(&home));
+    assert!(error.contains("has the data of a node with an authorizer"), "{error}");
+    run(&mut described);
+}
+
+#[test]
 fn directory_that_is_not_writable_is_reported_with_its_owner() {
     let home = Home::new();
     fs::create_dir(home.data()).unwrap();

@@ -4,8 +4,10 @@
 //! security, nor on the data of a node that had security or peers. It takes the image's volume by itself only if it has
 //! formatted that, which the id of the directory shows.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_commit_log::disk::write_file_atomically;
 use ottla_commit_log::{Disk, RealDisk, leftovers, names, read_meta_properties};
 use ottla_metadata::configs::split_listener_prefix;
 use ottla_model::{NodeId, Uuid};
@@ -77,6 +79,8 @@ const PLAINTEXT: i16 = 0;
 const BOOTSTRAP_SNAPSHOT: &str = "00000000000000000000-0000000000.";
 /// The first bytes of the ids of the directories that the node formats.
 const DIRECTORY_ID_PREFIX: [u8; 5] = *b"ottla";
+/// The file that shows that a node with an authorizer has used such a directory. Without ACLs, its metadata does not.
+const AUTHORIZER_MARK: &str = "ottla-had-authorizer";
 
 /// What decides the roles, the id and the quorum of a container's node.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -100,6 +104,22 @@ pub(super) enum Choice {
 pub fn default_node_directory_id(mut random: Uuid) -> Uuid {
     random.0[..DIRECTORY_ID_PREFIX.len()].copy_from_slice(&DIRECTORY_ID_PREFIX);
     random
+}
+
+fn is_default_node_directory_id(id: Option<Uuid>) -> bool {
+    id.is_some_and(|id| id.0.starts_with(&DIRECTORY_ID_PREFIX))
+}
+
+/// If a node with an authorizer is about to use a default node's directory, keeps the default node from using it again.
+pub fn protect_from_default_node(config: &ServerConfig) -> io::Result<()> {
+    let directory = &config.metadata_log_dir;
+    // The start reports a file that cannot be read.
+    let id = read_meta_properties(&RealDisk, directory).ok().flatten().and_then(|found| found.directory_id);
+    let mark = directory.join(AUTHORIZER_MARK);
+    if config.authorizer.is_some() && is_default_node_directory_id(id) && !mark.exists() {
+        write_file_atomically(&RealDisk, &mark, &[])?;
+    }
+    Ok(())
 }
 
 /// Returns the node's properties before any variable applies.
@@ -218,8 +238,14 @@ pub(super) fn check_data(config: &ServerConfig, choice: Choice) -> Result<(), Un
         Err(_) if choice == Choice::Operator => None,
         Err(error) => Some(format!("that cannot be identified ({error})")),
         Ok(Some(found)) if found.node_id != config.node_id => Some(format!("with the id {}", found.node_id)),
+        Ok(Some(_))
+            if config.authorizer.is_none()
+                && directory.join(AUTHORIZER_MARK).try_exists().unwrap_or(true) =>
+        {
+            Some("with an authorizer".to_owned())
+        }
         Ok(Some(found)) => {
-            match found.directory_id.is_some_and(|id| id.0.starts_with(&DIRECTORY_ID_PREFIX)) {
+            match is_default_node_directory_id(found.directory_id) {
                 false if choice == Choice::Automatic => Some("other than this one".to_owned()),
                 // The node may have been secured or extended since it formatted the directory.
                 is_own => sign_in_metadata(config, is_own),
@@ -261,6 +287,11 @@ fn sign_in_metadata(config: &ServerConfig, has_formatted: bool) -> Option<String
         }
         MetadataRecord::RegisterController(it) if !it.end_points.iter().any(|it| is_own_host(&it.host)) => {
             Some("whose controller has another address")
+        }
+        MetadataRecord::RegisterController(it)
+            if !is_secured(config) && it.end_points.iter().any(|it| it.security_protocol != PLAINTEXT) =>
+        {
+            Some("with TLS or logins")
         }
         MetadataRecord::AccessControlEntry(_) if config.authorizer.is_none() => Some("with ACLs"),
         _ => None,

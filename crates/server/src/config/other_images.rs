@@ -141,7 +141,16 @@ pub(super) fn use_volume(
             of_image.display(),
             if is_usable { "not empty" } else { "not writable" }
         )),
-        Some(_) | None => properties.set(container_node::VOLUME, "log.dirs", &of_image.display().to_string()),
+        Some(_) | None => {
+            // The image lacks that directory, so it is probably a mount.
+            if root.join(default.trim_start_matches('/')).is_dir() {
+                warnings.push(format!(
+                    "the data is in {}, not in {default}; set KAFKA_LOG_DIRS to choose",
+                    of_image.display()
+                ));
+            }
+            properties.set(container_node::VOLUME, "log.dirs", &of_image.display().to_string());
+        }
     }
     Ok(())
 }

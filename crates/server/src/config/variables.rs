@@ -58,9 +58,11 @@ pub const SECRET_FILES: [(&str, &str); 5] = [
 ];
 
 /// The `KAFKA_*` variables and `CLUSTER_ID` of a process.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Variables {
     values: BTreeMap<String, Secret>,
+    /// Those whose names start with the byte order mark of an environment file, without that mark.
+    marked: BTreeMap<String, Secret>,
     /// `/`, except in tests.
     root: PathBuf,
 }
@@ -72,14 +74,18 @@ impl Variables {
     }
 
     pub fn new(variables: impl Iterator<Item = (OsString, OsString)>, root: &Path) -> Self {
-        let values = variables
-            // The first name of an environment file may have its byte order mark.
-            .filter_map(|(name, value)| {
-                Some((name.to_str()?.trim_start_matches('\u{feff}').to_owned(), value))
-            })
-            .filter(|(name, _)| name.starts_with("KAFKA_") || name == "CLUSTER_ID")
-            .map(|(name, value)| (name, decode_as_java(value.as_encoded_bytes()).into()));
-        Self { values: values.collect(), root: root.to_owned() }
+        let mut own = Self { values: BTreeMap::new(), marked: BTreeMap::new(), root: root.to_owned() };
+        for (name, value) in variables {
+            let Some(name) = name.to_str() else { continue };
+            let (name, table) = match name.strip_prefix('\u{feff}') {
+                Some(rest) => (rest, &mut own.marked),
+                None => (name, &mut own.values),
+            };
+            if name.starts_with("KAFKA_") || name == "CLUSTER_ID" {
+                table.insert(name.to_owned(), decode_as_java(value.as_encoded_bytes()).into());
+            }
+        }
+        own
     }
 
     /// Returns `CLUSTER_ID` without quotes, unless it is unset or empty.
@@ -113,7 +119,36 @@ impl Variables {
     /// Like [`loading::load`], with the variables between the file and the overrides. Without `file`, the mounted file
     /// is read if it exists. Without either file, the variables override the defaults of a single node,
     /// unless they give the node roles, an id or a quorum.
+    ///
+    /// A variable with a byte order mark applies only if the node is incomplete without it. The apache/kafka image
+    /// ignores it, so applying it to an existing node could move or delete data.
     pub fn load(
+        &self,
+        file: Option<&Path>,
+        overrides: &[String],
+    ) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
+        let mut all = Self { values: self.marked.clone(), ..self.clone() };
+        all.values.extend(self.values.clone());
+        let needs_marked = |config: &ServerConfig| {
+            config.is_container_default
+                && self
+                    .marked
+                    .keys()
+                    .any(|variable| self.has_kafka_config() || all.asks_for_security(variable))
+        };
+        match self.load_unmarked(file, overrides) {
+            Ok((config, mut warnings)) if !needs_marked(&config) => {
+                warnings.extend(self.marked.keys().map(|variable| {
+                    format!("{variable} is ignored, because its name starts with a byte order mark")
+                }));
+                Ok((config, warnings))
+            }
+            Err(error) if self.marked.is_empty() => Err(error),
+            _ => all.load_unmarked(file, overrides),
+        }
+    }
+
+    fn load_unmarked(
         &self,
         file: Option<&Path>,
         overrides: &[String],

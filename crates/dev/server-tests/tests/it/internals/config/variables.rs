@@ -74,6 +74,20 @@ fn value_has_the_escapes_of_a_file_and_keeps_its_line_breaks() {
 }
 
 #[test]
+fn variable_with_a_byte_order_mark_applies_unless_the_node_may_have_run_without_it() {
+    let root = Root::with(&[]);
+    let first = format!("\u{feff}{}", BROKER[0]);
+    assert_eq!(root.load(&[&[&first], &BROKER[1..]]).0.static_broker, root.load(&[BROKER]).0.static_broker);
+    let directory = "\u{feff}KAFKA_LOG_DIRS=/own";
+    assert!(root.load(&[&[directory, "KAFKA_NUM_PARTITIONS=3"]]).0.log_dirs[0].ends_with("own"));
+    for others in [BROKER, &[]] {
+        let (config, warnings) = root.load(&[&[directory], others]);
+        assert_eq!(config.log_dirs, root.load(&[others]).0.log_dirs);
+        assert_eq!(warnings, ["KAFKA_LOG_DIRS is ignored, because its name starts with a byte order mark"]);
+    }
+}
+
+#[test]
 fn cluster_id_is_trimmed_and_may_be_blank() {
     let root = Root::with(&[]);
     assert_eq!(root.variables(&[&["CLUSTER_ID=abc \r"]]).cluster_id(), Some("abc"));
@@ -199,6 +213,13 @@ fn single_node_uses_a_formatted_volume_only_if_it_is_its_own() {
         assert!(with(1, other).error(&[variables]).contains("has the data of a node other than this one"));
         assert!(with(2, own).error(&[variables]).contains("has the data of a node with the id 2"));
     }
+}
+
+#[test]
+fn unused_default_directory_gets_a_warning() {
+    let root = Root::with(&[("var/lib/kafka/data/.keep", ""), ("tmp/kraft-combined-logs/.keep", "")]);
+    let (_, warnings) = root.load(&[]);
+    assert!(warnings[0].contains("data, not in /tmp/kraft-combined-logs"), "{warnings:?}");
 }
 
 #[test]
