@@ -50,7 +50,7 @@ impl<'a> Lines<'a> {
     }
 
     /// Returns the next line. The last line needs no ending.
-    pub fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub fn next_line(&mut self) -> io::Result<Option<Vec<u8>>> {
         if let Some(line) = self.pending.pop_front() {
             return Ok(Some(line));
         }
@@ -66,7 +66,7 @@ impl<'a> Lines<'a> {
                 ));
             }
             *self = Self::new(io::Cursor::new(text), self.lone_cr);
-            return self.next();
+            return self.next_line();
         }
         if is_first && line.starts_with(UTF8_MARK) {
             line.drain(..UTF8_MARK.len());

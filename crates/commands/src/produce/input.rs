@@ -79,9 +79,9 @@ impl Input {
     }
 
     /// Returns the next part. The last part needs no delimiter.
-    pub fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub fn next_part(&mut self) -> io::Result<Option<Vec<u8>>> {
         let (source, delimiter) = match self {
-            Self::Lines(lines) => return lines.next(),
+            Self::Lines(lines) => return lines.next_line(),
             Self::Delimited(source, Text(delimiter)) => (source, &delimiter[..]),
         };
         let last = *delimiter.last().unwrap_or(&b'\n');

@@ -33,7 +33,8 @@ pub fn of_first_line(line: &[u8], topic: &str, file: Option<&Path>) -> Option<St
 /// Returns a note on a file that is sent as one record, if it seems to have a record on each of several lines.
 pub fn of_whole_file(content: &[u8], topic: &str, file: &Path) -> Option<String> {
     let mut lines = Lines::new(content, LoneCr::EndsLineWithoutLf);
-    let mut filled = std::iter::from_fn(|| lines.next().ok()?).filter(|line| !line.trim_ascii().is_empty());
+    let mut filled =
+        std::iter::from_fn(|| lines.next_line().ok()?).filter(|line| !line.trim_ascii().is_empty());
     let first = filled.next()?;
     let second = filled.next()?;
     let extension = file.extension().unwrap_or_default();

@@ -69,7 +69,7 @@ impl Source {
             return Box::new(read_files(args, encoders, interrupt));
         }
         let mut input = Input::new(BufReader::new(interrupt.reader(stream)), args.delimiter.clone());
-        let lines = std::iter::from_fn(move || input.next().context("read the input").transpose());
+        let lines = std::iter::from_fn(move || input.next_part().context("read the input").transpose());
         let mut needs_check = !args.json && args.delimiter.is_none();
         // A blank line is no JSON value, but it may stand for null.
         let skips_blank = args.json || (args.schema.is_some() && args.null.as_deref() != Some(""));

@@ -181,7 +181,7 @@ fn read_lines(mut take: impl FnMut(&str, u64) -> Outcome) -> Outcome {
             let _ = stdout().flush();
         }
         let stopped = |error| interrupt.status().map_or_else(|| unreadable(error), Exit::Status);
-        let Some(line) = lines.next().map_err(stopped)? else { break };
+        let Some(line) = lines.next_line().map_err(stopped)? else { break };
         take(&String::from_utf8_lossy(&line), number)?;
     }
     Ok(())

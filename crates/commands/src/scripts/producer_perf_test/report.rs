@@ -29,15 +29,16 @@ impl Report {
     pub fn new(interval: Duration) -> Self {
         Self {
             interval,
-            total: Period::new(),
-            window: Period::new(),
+            total: Period::starting_now(),
+            window: Period::starting_now(),
             steady: None,
             announces_steady_state: false,
         }
     }
 
     pub fn begin_steady_state(&mut self) {
-        (self.window, self.steady, self.announces_steady_state) = (Period::new(), Some(Period::new()), true);
+        (self.window, self.steady, self.announces_steady_state) =
+            (Period::starting_now(), Some(Period::starting_now()), true);
     }
 
     /// Counts an acknowledged record, and prints the progress if the interval has passed.
@@ -56,7 +57,7 @@ impl Report {
                 println!("In steady state.");
             }
             println!("{}", self.window.progress(now));
-            self.window = Period::new();
+            self.window = Period::starting_now();
         }
     }
 
@@ -70,7 +71,7 @@ impl Report {
 }
 
 impl Period {
-    pub fn new() -> Self {
+    pub fn starting_now() -> Self {
         Self { start: Instant::now(), records: 0, bytes: 0, latencies: Histogram::default() }
     }
 

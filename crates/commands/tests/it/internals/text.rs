@@ -5,7 +5,7 @@ use ottla_commands::internals::{Lines, LoneCr};
 /// Returns the lines, each followed by `|`.
 fn lines(bytes: &[u8], lone_cr: LoneCr) -> io::Result<Vec<u8>> {
     let (mut lines, mut all) = (Lines::new(bytes, lone_cr), Vec::new());
-    while let Some(line) = lines.next()? {
+    while let Some(line) = lines.next_line()? {
         all.extend(line.into_iter().chain(*b"|"));
     }
     Ok(all)

@@ -2,7 +2,7 @@ use ottla_commands::internals::{Input, OwnedRecord, Text, unescape};
 
 fn parts(text: &'static str, delimiter: &str) -> Vec<String> {
     let mut input = Input::new(text.as_bytes(), Some(unescape(delimiter).unwrap()));
-    let next = || input.next().unwrap().map(|part| String::from_utf8(part).unwrap());
+    let next = || input.next_part().unwrap().map(|part| String::from_utf8(part).unwrap());
     std::iter::from_fn(next).collect()
 }
 

@@ -4,7 +4,7 @@ use ottla_commands::internals::Period;
 
 #[test]
 fn lines_have_the_units_and_decimals_of_apache_kafkas_tool() {
-    let mut period = Period::new();
+    let mut period = Period::starting_now();
     for ms in [1, 1, 1, 2] {
         period.add(Duration::from_millis(ms), 1 << 19);
     }
