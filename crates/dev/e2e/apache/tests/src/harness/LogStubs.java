@@ -5,10 +5,8 @@ import java.util.Optional;
 import kafka.cluster.Partition;
 import kafka.server.ReplicaManager;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.config.ConfigResource.Type;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.metadata.PartitionRegistration;
-import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.LogManager;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import org.mockito.invocation.InvocationOnMock;
@@ -56,7 +54,7 @@ public final class LogStubs {
                 .on("dir", call -> directory)
                 .on("parentDir", call -> directory.getParent())
                 .on("topicPartition", call -> partition)
-                .on("config", call -> new LogConfig(node.reportedConfig().describe(Type.TOPIC, partition.topic())))
+                .on("config", call -> node.reportedConfig().describeLog(partition.topic()))
                 .on("logEndOffset", call -> new Segments(directory.toPath()).logEndOffset())
                 .build());
     }

@@ -1,6 +1,7 @@
 package harness;
 
 import java.time.Duration;
+import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -16,6 +17,7 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
+import org.apache.kafka.storage.internals.log.LogConfig;
 
 /**
  * A broker's config object, with the dynamic configs that the broker itself reports in {@code DescribeConfigs}.
@@ -72,14 +74,32 @@ final class ReportedConfig {
 
     /** Returns the configs in effect for a topic or a group, as the cluster reports them now. */
     Map<String, String> describe(ConfigResource.Type type, String name) throws InterruptedException {
+        return values(entries(type, name));
+    }
+
+    /** Returns a topic's configs in effect, and which of them are its own. */
+    LogConfig describeLog(String topic) throws InterruptedException {
+        Collection<ConfigEntry> entries = entries(ConfigResource.Type.TOPIC, topic);
+        Set<String> own = entries.stream()
+            .filter(entry -> entry.source() == ConfigSource.DYNAMIC_TOPIC_CONFIG)
+            .map(ConfigEntry::name)
+            .collect(Collectors.toSet());
+        return new LogConfig(values(entries), own);
+    }
+
+    private static Map<String, String> values(Collection<ConfigEntry> entries) {
+        return entries.stream()
+            .filter(entry -> entry.value() != null)
+            .collect(Collectors.toMap(ConfigEntry::name, ConfigEntry::value));
+    }
+
+    private Collection<ConfigEntry> entries(ConfigResource.Type type, String name) throws InterruptedException {
         if (!USABLE_PROTOCOLS.contains(node.staticConfig().interBrokerSecurityProtocol())) {
             throw Unsupported.raise("calls KafkaBroker.config for a " + type + ", and has no credentials");
         }
         ConfigResource resource = new ConfigResource(type, name);
         try (Admin admin = Admin.create(clientConfigs())) {
-            return admin.describeConfigs(List.of(resource)).all().get().get(resource).entries().stream()
-                .filter(entry -> entry.value() != null)
-                .collect(Collectors.toMap(ConfigEntry::name, ConfigEntry::value));
+            return admin.describeConfigs(List.of(resource)).all().get().get(resource).entries();
         } catch (ExecutionException e) {
             throw new IllegalStateException("cannot describe the configs of " + resource, e);
         }
