@@ -91,17 +91,35 @@ impl Model {
         known.unwrap_or(last.sequence) + 1
     }
 
-    /// Returns the last stable offset of `log` if the markers below `end` count.
-    fn stable(&self, log: &Log, end: Offset) -> Offset {
+    /// Returns the last stable offset of `log` if only the markers below the high watermark count.
+    fn stable_min(&self, log: &Log) -> Offset {
+        let end = log.high_watermark();
         let open =
             (0..3).filter_map(|producer| self.open_below(producer, end)).map(|first| Offset(first as i64));
-        open.fold(log.high_watermark(), Offset::min).max(log.log_start_offset())
+        open.fold(end, Offset::min).max(log.log_start_offset())
+    }
+
+    /// Returns the highest last stable offset that `log` may have.
+    ///
+    /// A snapshot does not tell that a marker was uncommitted, so a restart may release a decided transaction early.
+    /// Compaction can then remove its first batches. If the marker is truncated, it is open from those that are left.
+    fn stable_max(&self, log: &Log) -> Offset {
+        let start = log.log_start_offset();
+        let batches = read_all(&log.view(), start, 1000);
+        let present: Vec<_> = batches.iter().map(|batch| batch.header.base_offset).collect();
+        let is_cleaned =
+            |offset: &Offset| (start..self.compacted_to).contains(offset) && !present.contains(offset);
+        let first_left = |producer| {
+            let open = self.open_below(producer, log.log_end_offset())?..self.written.len();
+            let own = open.filter(|at| self.written[*at].producer == producer);
+            own.map(|at| Offset(at as i64)).find(|offset| !is_cleaned(offset))
+        };
+        (0..3).filter_map(first_left).fold(log.high_watermark(), Offset::min).max(start)
     }
 
     fn check(&self, log: &Log) {
         let stable = log.last_stable_offset();
-        // A snapshot does not tell that a marker was uncommitted, so a restart may release a decided transaction early.
-        let allowed = self.stable(log, log.high_watermark())..=self.stable(log, log.log_end_offset());
+        let allowed = self.stable_min(log)..=self.stable_max(log);
         assert!(allowed.contains(&stable), "last stable offset {stable} is outside {allowed:?}");
         let key_at =
             |offset: i64| self.written[offset as usize].key.filter(|_| !self.written[offset as usize].aborts);
