@@ -62,7 +62,11 @@ final class NodeProcess {
             .redirectErrorStream(true)
             .redirectOutput(ProcessBuilder.Redirect.appendTo(log().toFile()));
         builder.environment().put("KAFKA_OPTS", String.join(" ", options));
-        process = builder.start();
+        // While another node's process is being created, it has copies of all sockets of this JVM. Among them can be
+        // the one that held this node's port.
+        synchronized (NodeProcess.class) {
+            process = builder.start();
+        }
     }
 
     /** Returns the system properties that a test sets for the nodes, which it expects in its own JVM. */
