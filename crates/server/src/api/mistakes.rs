@@ -111,7 +111,7 @@ pub fn report_response(
     }
 }
 
-/// Warns, once per listener, if a client on another host is told to find this broker on its own loopback address.
+/// Warns, once per listener, if this broker advertises a loopback address to a client on another host.
 pub fn check_advertised_host(
     listener: &ListenerContext,
     context: &RequestContext,
