@@ -171,9 +171,10 @@ async fn tiered_topic_shows_both_sizes_and_the_lag_when_the_store_fails() {
     world.send(Record::to("t").value("v")).await;
     let row = once_shown(&mut browser, url, "Failing").await.rows().remove(0);
     assert!(row.contains("276 B 0 138 B 69 B") && row.contains("1 segment"), "{row}");
-    browser
-        .get("/")
-        .await
-        .shows(200, "The cluster is degraded")
-        .shows(200, "is unavailable to broker 1: cannot");
+    let overview = browser.get("/").await;
+    overview.shows(200, "The cluster is degraded");
+    // The cause is that of the last operation: a write, or the check of the store's marker.
+    let causes = ["cannot", "it is not this cluster's store"];
+    let text = overview.text();
+    assert!(causes.iter().any(|it| text.contains(&format!("is unavailable to broker 1: {it}"))), "{text}");
 }
