@@ -212,6 +212,8 @@ impl ClusterControl<'_> {
                     }
                     records.extend(replication.on_broker(BrokerChange::Gone(id)));
                 }
+                // A broker that is about to stop keeps sending heartbeats, and each record would prompt the next one.
+                BrokerState::ShutdownNow if self.state.broker(id).is_some_and(|broker| broker.fenced) => {}
                 BrokerState::Fenced | BrokerState::ShutdownNow => records.extend(self.fence(id)),
             }
         }

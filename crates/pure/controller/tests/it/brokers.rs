@@ -171,3 +171,15 @@ fn broker_in_the_controllers_process_keeps_its_session_after_withdrawing_its_cla
     assert_eq!(cluster.heartbeat(100, false), (0, false, false));
     assert_eq!(cluster.controller.next_session_end(), None);
 }
+
+/// Each record would make a broker send the next heartbeat while another one is in its controlled shutdown.
+#[test]
+fn broker_that_may_stop_is_fenced_only_once() {
+    let mut cluster = Cluster::new(WITH_ELR);
+    cluster.start(1);
+    let before = cluster.log.len();
+    for _ in 0..3 {
+        assert_eq!(cluster.heartbeat(1, true), (0, true, true));
+        assert_eq!(cluster.log.len(), before + 1);
+    }
+}
