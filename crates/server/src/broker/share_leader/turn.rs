@@ -43,6 +43,8 @@ pub struct Delivery {
 struct Wanted {
     handle: Arc<PartitionHandle>,
     offsets: Range<Offset>,
+    /// The log start offset below which the share-partition has skipped its records.
+    log_start: Offset,
     isolation: ReadLimit,
     purpose: Purpose,
 }
@@ -98,7 +100,11 @@ impl Wanted {
             // After a gap in the log, even a read from below the limit can return the batch at it.
             Ok(Some(run)) if is_scheduled || run.offsets.end <= limit.offset => Ok(Ok((run, limit.offset))),
             Ok(_) => Ok(Err(Found::Nothing)),
-            Err(ReadError::OffsetOutOfRange { .. }) => Ok(Err(Found::Deleted)),
+            Err(ReadError::OffsetOutOfRange { .. }) if handle.log_start_offset() > self.log_start => {
+                Ok(Err(Found::Deleted))
+            }
+            // The key of a deleted record is unknown. Reading again would not help before that record is complete.
+            Err(ReadError::OffsetOutOfRange { .. }) => Ok(Err(Found::Nothing)),
             Err(error) => Err(explained(error.error_code(), error)),
         }
     }
@@ -281,6 +287,7 @@ impl Turn {
             Some(Wanted {
                 handle: moment.handle.clone(),
                 offsets,
+                log_start,
                 isolation: moment.config.isolation,
                 purpose,
             })

@@ -108,6 +108,20 @@ async fn paused_partition_takes_acknowledgements_and_its_fetches_do_not_spin() {
 }
 
 #[tokio::test]
+async fn fetch_does_not_spin_while_a_deleted_record_with_an_unknown_key_is_acquired() {
+    let mut queue = Queue::start(&[]).await;
+    produce(&mut queue, Codec::None, "a", 1).await;
+    let mut member = queue.member().await;
+    assert_eq!(member.fetch().await, [(0, 0, 1)]);
+    queue.topic.configure_group(&[("share.delivery.order", "key")]).await;
+    queue.topic.client.send(&requests::delete_records("t", 1), 2).await;
+    produce(&mut queue, Codec::None, "a", 1).await;
+    queue.check_idle(&mut member).await;
+    assert_eq!(member.will_acknowledge(0, (0, 0), &[ACCEPT]).fetch().await, [(1, 1, 1)]);
+    queue.stop().await;
+}
+
+#[tokio::test]
 async fn unreadable_batch_ahead_keeps_back_no_earlier_record() {
     let mut queue = start().await;
     // The log accepts no batch whose records cannot be decoded, so the file is changed.
