@@ -2,6 +2,7 @@
 
 mod configs;
 mod copying;
+mod deposed;
 mod divergence;
 mod evidence;
 mod replicated;

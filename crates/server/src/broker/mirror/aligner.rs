@@ -174,8 +174,11 @@ async fn plan_all(
     let compare = async {
         let mut prober = Prober { link: source.connect(address).await?, broken: None };
         let routes: Vec<_> = logs.iter().map(|(_, route)| *route).collect();
+        let ends: Vec<_> = logs.iter().map(|(handle, _)| handle.view().log_end_offset()).collect();
         let mut plans = Vec::new();
-        for ((handle, route), range) in logs.iter().zip(source.ranges(&mut prober.link, &routes).await?) {
+        for ((handle, route), range) in
+            logs.iter().zip(source.ranges(&mut prober.link, &routes, &ends).await?)
+        {
             let compaction = Compaction::known(&source.broker, &route.name);
             plans.push(async { prober.plan(handle, route, range?, compaction).await }.await);
             prober.broken.take().map_or(Ok(()), Err)?;

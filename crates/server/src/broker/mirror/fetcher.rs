@@ -192,7 +192,8 @@ impl Fetcher {
         let needing = self.ready.iter().filter(|(_, it)| it.position.needs_range);
         let (turns, routes): (Vec<u64>, Vec<_>) =
             needing.map(|(turn, it)| (*turn, &it.position.route)).unzip();
-        let ranges = self.source.ranges(link, &routes).await?;
+        let ends: Vec<_> = turns.iter().map(|turn| self.ready[turn].position.end).collect();
+        let ranges = self.source.ranges(link, &routes, &ends).await?;
         for (turn, range) in turns.into_iter().zip(ranges) {
             let Some(mut entry) = self.ready.remove(&turn) else { continue };
             match async { entry.position.on_range(range?).await }.await {

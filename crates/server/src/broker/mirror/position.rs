@@ -34,7 +34,7 @@ pub struct Position {
     pub led: Arc<LedPartition>,
     pub route: Route,
     /// The end of the local log.
-    end: Offset,
+    pub end: Offset,
     /// The last local batch, until it has been compared.
     unverified: Option<Batch>,
     /// Whether the aligner has just compared the earlier batches.

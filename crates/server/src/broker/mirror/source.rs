@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use ottla_login::SystemProperties;
 use ottla_metadata::mirrors::MirrorConfigs;
 use ottla_metadata::{ConfigResource, broker_key};
@@ -39,6 +40,8 @@ use crate::security::mirrors;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the other partitions of a fetcher may wait for the confirmation of a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The default of `fetch.max.bytes`. A response of this size still fits a pooled buffer.
 const FETCH_BYTES_DEFAULT: usize = 15 << 20;
 /// The most of `fetch.max.bytes` that is used, so that the responses in flight fit their memory budget.
@@ -282,16 +285,64 @@ impl Source {
     ///
     /// The caller may delete records because of them. ListOffsets knows only names, so this checks afterwards that no
     /// topic has been re-created.
+    ///
+    /// `local_ends` has the end of each mirrored log. A range that ends before it needs the confirmation of its leader,
+    /// because a deposed leader is shorter without any loss.
     pub async fn ranges(
         &self,
         link: &mut Link,
         routes: &[&Route],
+        local_ends: &[Offset],
     ) -> Result<Vec<Result<Range<Offset>, Problem>>, Problem> {
         let (starts, ends) =
             (link.list_offsets(routes, EARLIEST).await?, link.list_offsets(routes, LATEST).await?);
         let unchanged = self.check_unchanged(link, routes).await?;
         let all = starts.into_iter().zip(ends).zip(unchanged);
-        Ok(all.map(|((start, end), unchanged)| unchanged.and_then(|()| Ok(start?..end?))).collect())
+        let mut ranges: Vec<_> =
+            all.map(|((start, end), unchanged)| unchanged.and_then(|()| Ok(start?..end?))).collect();
+        let is_shorter = |at: &usize| ranges[*at].as_ref().is_ok_and(|range| range.end < local_ends[*at]);
+        let shorter: Vec<usize> = (0..routes.len()).filter(is_shorter).collect();
+        if !shorter.is_empty() {
+            let doubted: Vec<_> = shorter.iter().map(|at| routes[*at]).collect();
+            for (at, confirmed) in shorter.into_iter().zip(self.confirm_leaders(link, &doubted).await) {
+                ranges[at] = confirmed.and(ranges[at].clone());
+            }
+        }
+        Ok(ranges)
+    }
+
+    /// Checks the leader epochs with the source's other brokers. At least one must respond, if there are any.
+    async fn confirm_leaders(&self, leader: &Link, routes: &[&Route]) -> Vec<Result<(), Problem>> {
+        let others: Vec<_> =
+            self.known.lock().0.iter().filter(|it| **it != leader.address).cloned().collect();
+        let names: BTreeSet<&str> = routes.iter().map(|route| &*route.name.topic).collect();
+        let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+        let topics: Vec<_> = names.iter().map(topic).collect();
+        let mut queries = Vec::new();
+        for address in &others {
+            let query = async { self.connect(address).await?.metadata(topics.clone()).await };
+            queries.push(tokio::time::timeout(CONFIRM_TIMEOUT, query));
+        }
+        let responses: Vec<_> = join_all(queries).await.into_iter().flatten().flatten().collect();
+        let confirm = |route: &&Route| {
+            let topics = responses.iter().flat_map(|response| &response.topics);
+            let topics = topics.filter(|topic| topic.name.as_deref() == Some(&*route.name.topic));
+            let partitions = topics.flat_map(|topic| &topic.partitions);
+            let epochs =
+                partitions.filter(|it| it.partition_index == route.name.partition).map(|it| it.leader_epoch);
+            match epochs.max() {
+                Some(epoch) if route.leader_epoch.is_some() && epoch > route.leader_epoch.0 => Err(
+                    Problem::of(format_args!("the source's leader at {} has been replaced", leader.address)),
+                ),
+                None if !others.is_empty() => Err(Problem::of(format_args!(
+                    "the source's log at {} is shorter than this one, but no other broker of the source confirms \
+                     that it has the leader",
+                    leader.address
+                ))),
+                _ => Ok(()),
+            }
+        };
+        routes.iter().map(confirm).collect()
     }
 
     /// Checks for each route that it is still the current one.
