@@ -1,6 +1,7 @@
 //! The time sources for state machines and logs: wall-clock time for timestamps, and a monotonic clock for timeouts.
 
 use std::cell::RefCell;
+use std::panic::Location;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -19,6 +20,11 @@ pub trait Clock: Send + Sync {
 
     /// Returns the simulated latency of a file sync that starts now, in addition to the time that the disk takes.
     fn sync_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns how long the task at this place in the source falls behind the other tasks of a simulation.
+    fn delay_at(&self, _site: &'static Location<'static>) -> Duration {
         Duration::ZERO
     }
 }
@@ -65,6 +71,11 @@ pub fn thread_cpu_time() -> Duration {
 /// Returns [`Clock::sync_time`] of this thread's clock, or zero for the system clock.
 pub(crate) fn sync_time() -> Duration {
     THREAD_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, |clock| clock.sync_time()))
+}
+
+/// Returns [`Clock::delay_at`] of this thread's clock, or zero for the system clock.
+pub(crate) fn delay_at(site: &'static Location<'static>) -> Duration {
+    THREAD_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, |clock| clock.delay_at(site)))
 }
 
 fn since_epoch() -> Duration {

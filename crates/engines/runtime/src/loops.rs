@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::panic::Location;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -82,11 +83,31 @@ fn spawn_boxed(name: &str, work: Pin<Box<dyn Future<Output = ()> + Send>>) -> io
 }
 
 /// Runs long-running work without blocking other tasks.
-pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-    if is_one_thread(&Handle::current()) {
-        return Ok(work());
+#[track_caller]
+pub fn run_long<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> {
+    let site = Location::caller();
+    async move {
+        if !is_one_thread(&Handle::current()) {
+            return run_blocking(work).await;
+        }
+        delay_at(site).await;
+        let result = work();
+        delay_at(site).await;
+        Ok(result)
     }
-    run_blocking(work).await
+}
+
+/// Marks a place where other threads can overtake this one. A simulation has only one thread, and may let its other
+/// tasks run here. Anywhere else this does nothing.
+#[track_caller]
+pub fn interleave() -> impl Future<Output = ()> {
+    delay_at(Location::caller())
+}
+
+async fn delay_at(site: &'static Location<'static>) {
+    pause_if_inline(clock::delay_at(site)).await;
 }
 
 /// Runs work on a blocking thread of any runtime, with this thread's clock. It may wait for the runtime's tasks.
@@ -103,8 +124,17 @@ pub async fn run_blocking<T: Send + 'static>(
 
 /// Sleeps for the simulated sync latency on a single-threaded runtime, where the sync itself runs inline.
 pub async fn await_sync_time() {
-    let time = clock::sync_time();
-    if !time.is_zero() && is_one_thread(&Handle::current()) {
+    pause_if_inline(clock::sync_time()).await;
+}
+
+/// Returns whether loops are tasks of the calling thread, which they must not block.
+pub fn is_inline() -> bool {
+    is_one_thread(&Handle::current())
+}
+
+/// Sleeps in place of a wait that would block a single-threaded runtime. On any other runtime it returns at once.
+pub async fn pause_if_inline(time: Duration) {
+    if !time.is_zero() && is_inline() {
         tokio::time::sleep(time).await;
     }
 }

@@ -193,6 +193,16 @@ impl SimDisk {
         files.map(|id| state.inodes[&id].syncs).sum()
     }
 
+    /// Returns the path, the inode and the length of every file. No fault affects this.
+    pub fn files(&self) -> Vec<(PathBuf, u64, u64)> {
+        let state = self.state.lock();
+        let file = |(path, node): (&PathBuf, &Node)| match node {
+            Node::File(id) => Some((path.clone(), *id, state.inodes[id].len())),
+            Node::Dir => None,
+        };
+        state.names.iter().filter_map(file).collect()
+    }
+
     /// Returns the number of open descriptors.
     pub fn open_files(&self) -> usize {
         self.state.lock().open_files.len()
@@ -336,15 +346,10 @@ impl NameChange {
             NameChange::Put(path, node) => {
                 names.insert(path.clone(), *node);
             }
-            NameChange::Remove(path) => {
-                names.retain(|name, _| !name.starts_with(path));
-            }
+            NameChange::Remove(path) => drop(take_tree(names, path)),
             NameChange::Rename(from, to) => {
-                let moved: Vec<_> =
-                    names.range(from.clone()..).map(|(name, node)| (name.clone(), *node)).collect();
-                for (name, node) in moved {
+                for (name, node) in take_tree(names, from) {
                     if let Ok(rest) = name.strip_prefix(from) {
-                        names.remove(&name);
                         let name = if rest.as_os_str().is_empty() { to.clone() } else { to.join(rest) };
                         names.insert(name, node);
                     }
@@ -359,6 +364,14 @@ impl NameChange {
             NameChange::Rename(from, to) => from.parent() == Some(dir) || to.parent() == Some(dir),
         }
     }
+}
+
+/// Removes a name and all names below it, and returns them.
+fn take_tree(names: &mut Names, root: &Path) -> Vec<(PathBuf, Node)> {
+    let tree = names.range(root.to_owned()..).take_while(|(name, _)| name.starts_with(root));
+    let tree: Vec<_> = tree.map(|(name, node)| (name.clone(), *node)).collect();
+    tree.iter().for_each(|(name, _)| _ = names.remove(name));
+    tree
 }
 
 impl Inode {

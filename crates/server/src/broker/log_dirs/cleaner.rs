@@ -109,7 +109,7 @@ impl Cleaner {
             return false;
         }
         let mut failed = Vec::new();
-        while self.clean_dirtiest(stop, &mut failed) && !is_stopped(stop) {}
+        while self.clean_dirtiest(stop, &mut failed).await && !is_stopped(stop) {}
         self.shared.lock().busy.retain(|key| !failed.contains(key));
         !is_stopped(stop)
     }
@@ -136,7 +136,7 @@ impl Cleaner {
 
     /// Cleans the dirtiest log and returns whether there was one. A log that fails stays marked as busy, and is added
     /// to `failed` if it should be retried.
-    fn clean_dirtiest(&self, stop: &UnboundedReceiver<()>, failed: &mut Vec<LogKey>) -> bool {
+    async fn clean_dirtiest(&self, stop: &UnboundedReceiver<()>, failed: &mut Vec<LogKey>) -> bool {
         let settings = self.settings();
         if settings.threads == 0 {
             return false;
@@ -159,7 +159,7 @@ impl Cleaner {
             }
             began = Instant::now();
         };
-        let cleaned = clean(&candidate, settings.limits, &mut pace);
+        let cleaned = clean(&candidate, settings.limits, &mut pace).await;
         let key = key(&candidate.handle);
         if let Err(error) = cleaned {
             warn!(partition = %candidate.handle.name, %error, "cannot compact the log");
@@ -220,20 +220,24 @@ fn key(handle: &PartitionHandle) -> LogKey {
     (handle.topic_id, handle.name.partition)
 }
 
-fn clean(
+async fn clean(
     candidate: &Candidate,
     limits: CleanerLimits,
-    pace: &mut dyn FnMut(u64),
+    pace: &mut (dyn FnMut(u64) + Send),
 ) -> Result<(), StorageError> {
     let Some(job) = job(candidate, limits)? else { return Ok(()) };
+    loops::interleave().await;
     let mut cleaning = job.start(pace)?;
+    loops::interleave().await;
     let handle = &candidate.handle;
     while let Some(group) = cleaning.next_group(pace)? {
+        loops::interleave().await;
         let continues = handle.run_blocking(|partition| partition.log.put_cleaned(group));
         if !continues.unwrap_or(Ok(false))? {
             return Ok(());
         }
     }
+    loops::interleave().await;
     let dir = candidate.dir.clone();
     let completed = handle.run_blocking(move |partition| {
         let (clean_to, stats) = partition.log.complete_clean(cleaning)?;

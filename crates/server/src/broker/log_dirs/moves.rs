@@ -5,6 +5,7 @@
 //! threads. The reconciler performs the replacement, because it owns the partition table.
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -228,14 +229,15 @@ impl LogDirMoves {
         if queue.threads < threads {
             queue.threads += 1;
             let moves = Arc::clone(self);
-            let work = async move { moves.work(&replacer) };
+            let work = async move { moves.work(&replacer).await };
             loops::spawn("ottla-move", work).expect("start a log directory move thread");
         }
     }
 
     /// Runs moves until the queue is empty.
-    fn work(self: &Arc<Self>, replacer: &Arc<dyn LogReplacer>) {
-        while let Some(mut task) = self.next() {
+    async fn work(self: &Arc<Self>, replacer: &Arc<dyn LogReplacer>) {
+        while let Some(mut task) = self.next().await {
+            loops::interleave().await;
             task.future = self.step(&**replacer, &mut task).unwrap_or_else(|error| {
                 let (moving, handle) = (&task.moving, &task.handle);
                 warn!(partition = %handle.name, %error, "cannot move the partition to another log directory");
@@ -265,18 +267,29 @@ impl LogDirMoves {
 
     /// Returns the next task once the rate limit allows it. Returns `None` if the queue is empty; the thread must then
     /// exit.
-    fn next(&self) -> Option<Task> {
-        let mut queue = self.queue.lock();
+    async fn next(&self) -> Option<Task> {
         loop {
-            let urgent = queue.waiting.iter().position(Task::is_urgent);
-            let is_throttled = || self.copied.is_exceeded(&self.broker, RATE, RATE_WINDOW, clock::steady());
-            if urgent.is_some() || queue.waiting.is_empty() || !is_throttled() {
-                let task = queue.waiting.remove(urgent.unwrap_or(0));
-                queue.threads -= usize::from(task.is_none());
+            if let ControlFlow::Break(task) = self.try_next() {
                 return task;
             }
+            loops::pause_if_inline(THROTTLE_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Continues if the rate limit holds back all tasks, after a wait on a thread of its own.
+    fn try_next(&self) -> ControlFlow<Option<Task>> {
+        let mut queue = self.queue.lock();
+        let urgent = queue.waiting.iter().position(Task::is_urgent);
+        let is_throttled = || self.copied.is_exceeded(&self.broker, RATE, RATE_WINDOW, clock::steady());
+        if urgent.is_some() || queue.waiting.is_empty() || !is_throttled() {
+            let task = queue.waiting.remove(urgent.unwrap_or(0));
+            queue.threads -= usize::from(task.is_none());
+            return ControlFlow::Break(task);
+        }
+        if !loops::is_inline() {
             self.end_requested.wait_for(&mut queue, THROTTLE_CHECK_INTERVAL);
         }
+        ControlFlow::Continue(())
     }
 
     /// Runs the next step of a move. Returns the future log unless the move has ended.

@@ -15,7 +15,7 @@ use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_replication::repair::{
     Choice, Consent, DamagedRange, Fill, FillOutcome, Offered, RangeKind, RangeRepair, Reply, Rule, Source,
 };
-use ottla_runtime::loops::run_long_here;
+use ottla_runtime::loops::{interleave, run_long_here};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
@@ -115,6 +115,7 @@ impl<'a> Attempt<'a> {
             run_long_here(|| repair.reopen());
         }
         segment.ranges = run_long_here(|| repair.survey())?;
+        interleave().await;
         if self.consent.is_some() || segment.ranges.iter().any(Damage::is_due) {
             self.sources.grace_end = Instant::now() + GRACE;
         }
@@ -135,6 +136,7 @@ impl<'a> Attempt<'a> {
                 outcome => outcomes.push(outcome),
             }
         }
+        interleave().await;
         // In another epoch, the sources may no longer be in sync, or this log may have diverged.
         let is_complete = !outcomes.iter().any(|it| matches!(it, RangeOutcome::Unrepaired(_)));
         if is_complete && repair.has_patches() {

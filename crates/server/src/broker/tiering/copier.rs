@@ -92,6 +92,7 @@ impl Copier {
         // A crash must not take records from the leader that the tier has.
         make_durable(handle, job.offsets().end)?;
         let changes = handle.view().changes();
+        loops::interleave().await;
         let local = loops::run_long_here(|| job.run())?;
         let is_same = |it: &RemoteSegment| {
             (it.start..it.end) == local.offsets

@@ -28,6 +28,19 @@ pub(super) struct Defects {
 }
 
 impl SimDisk {
+    /// Returns a file's bytes with all their damage, and with zeros for unreadable ones. No fault affects this, and the
+    /// page cache does not change.
+    pub fn inspect(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let state = self.state.lock();
+        let inode = &state.inodes[&state.file_id(path)?];
+        let mut bytes = inode.data.clone();
+        inode.defects.clone().reveal(&mut bytes);
+        for range in &inode.defects.unreadable {
+            bytes.iter_mut().take(range.end as usize).skip(range.start as usize).for_each(|byte| *byte = 0);
+        }
+        Ok(bytes)
+    }
+
     /// Damages a file, without changing its modification time.
     pub fn damage(&self, path: &Path, damage: SimDamage) -> io::Result<()> {
         let mut state = self.state.lock();
