@@ -10,9 +10,8 @@
 //! `failover` (which brokers are fenced, and when), `outages` (the loss of all replicas) and [`tamper`] (planted bugs
 //! in a broker).
 //!
-//! The workloads [`transactions`], [`groups`], [`tiering`], [`repair`], [`balancing`] and [`mirroring`] have their own
-//! clients and checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what
-//! their clients report).
+//! The workloads [`combined`] and [`mirroring`] have their own clients. They share `run` (steps and waits), `session`
+//! (routing and retries), [`history`] (the checks of records), [`findings`] and [`allowances`].
 //!
 //! The [`matrix`] has no random faults. It enumerates what can happen to the files of one node.
 //!
@@ -29,12 +28,16 @@
 //! Nodes that support different feature levels are not simulated. The checks do not notice mere slowness, such as an
 //! acknowledgement that waits for a lost replica, or a leader that commits a record before its own sync.
 
-pub mod balancing;
+pub mod allowances;
+pub mod batches;
 pub mod client;
+pub mod combined;
 mod failover;
 pub mod faults;
+pub mod findings;
 mod full_disks;
-pub mod groups;
+pub mod history;
+
 pub mod host;
 pub mod invariants;
 pub mod journal;
@@ -45,17 +48,17 @@ pub mod matrix;
 pub mod mirroring;
 mod mixed;
 pub mod net;
-pub mod node_log;
+
 mod outages;
 mod properties;
-pub mod repair;
+
 mod run;
 pub mod scenario;
-mod session;
+pub mod session;
 pub mod tamper;
-pub mod tiering;
+
 mod topics;
-pub mod transactions;
+
 pub mod world;
 
 pub use layout::Scenario;

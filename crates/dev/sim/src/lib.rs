@@ -23,8 +23,11 @@ pub mod ensemble;
 pub mod invariants;
 pub mod net;
 pub mod node;
+pub mod outcome;
 pub mod planted_bug;
+pub mod probes;
 pub mod random;
+pub mod shrink;
 pub mod workload;
 pub mod world;
 

@@ -143,7 +143,7 @@ impl PlantedBug {
     /// Those that the scripted scenarios show.
     pub const OF_SCENARIOS: [Self; 1] = [Self::ClaimByBootId];
 
-    /// Those that the workload of transactions shows.
+    /// Those in the handling of transactions.
     pub const OF_TRANSACTIONS: [Self; 10] = [
         Self::AcceptLateEndTxn,
         Self::ReportRetriedCommitAborted,
@@ -157,7 +157,7 @@ impl PlantedBug {
         Self::ForgetPendingOffsets,
     ];
 
-    /// Those that the workload of groups shows.
+    /// Those in the handling of consumer groups and share groups.
     pub const OF_GROUPS: [Self; 5] = [
         Self::AssumeRevoked,
         Self::SkipMemberEpoch,
@@ -166,18 +166,18 @@ impl PlantedBug {
         Self::SkipDeadLetters,
     ];
 
-    /// Those that the workload of tiered topics shows.
-    pub const OF_TIERING: [Self; 2] = [Self::CountSegmentsTwice, Self::StartAtLocalStart];
+    /// Those of storage that the combined world shows. It also shows those of transactions and of groups.
+    pub const OF_STORAGE: [Self; 5] = [
+        Self::CountSegmentsTwice,
+        Self::StartAtLocalStart,
+        Self::CompareWithLogEnd,
+        Self::SpliceCompacted,
+        Self::AcceptDivergedSource,
+    ];
 
     /// Those that two clusters with a mirror show.
     pub const OF_MIRRORING: [Self; 3] =
         [Self::KeepProducerIds, Self::IgnoreVerification, Self::ForgetFailure];
-
-    /// Those that the workload of remote replication shows.
-    pub const OF_REMOTE_REPLICATION: [Self; 1] = [Self::CompareWithLogEnd];
-
-    /// Those that damaged disks show.
-    pub const OF_REPAIR: [Self; 2] = [Self::SpliceCompacted, Self::AcceptDivergedSource];
 
     pub const OF_ENSEMBLES: [Self; 5] =
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];

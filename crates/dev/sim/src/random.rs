@@ -20,4 +20,15 @@ impl Random {
     pub fn chance(&mut self, per_thousand: i64) -> bool {
         self.below(1000) < per_thousand
     }
+
+    /// Returns one of the choices, of which there must be some.
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as i64) as usize].clone()
+    }
+
+    /// Returns one of the choices, if there are any.
+    pub fn choose<T>(&mut self, choices: impl IntoIterator<Item = T>) -> Option<T> {
+        let mut choices = Vec::from_iter(choices);
+        (!choices.is_empty()).then(|| choices.swap_remove(self.below(choices.len() as i64) as usize))
+    }
 }

@@ -1,12 +1,22 @@
 //! The simulator must find every planted bug. These tests take minutes, so only the full tier builds and runs them.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use ottla_sim::cluster::allowances::KnownFault;
+use ottla_sim::cluster::combined::Part::{
+    Compaction, ConstantScrub, Cut, Damage, Divergence, Freeze, Groups, Kill, MoveLeader, OldReads,
+    RemoteReplication, ShareGroups, ShortTombstones, Shutdown, SizeRetention, SlowNetwork, SlowWork, Tier,
+    Transactions,
+};
+use ottla_sim::cluster::combined::{self, Part, Plan, Selection};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 /// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
-/// The same limit for the workloads of transactions, groups, tiering and mirroring, whose seeds are cheaper.
+/// The same limit in the combined world, whose seeds also choose the shape of the cluster.
+const COMBINED_SEEDS_MAX: u64 = 300;
+/// The same limit for ensembles and mirrors.
 const SHORT_SEEDS_MAX: u64 = 30;
 /// The symptoms of lost acknowledged records: for producers, for consumers, for groups and in the logs.
 const LOST: &[&str] = &[
@@ -89,70 +99,66 @@ fn find(planted_bug: PlantedBug) {
 
 #[test]
 fn simulator_finds_every_planted_bug_of_transactions() {
-    std::thread::scope(|scope| {
-        for planted_bug in PlantedBug::OF_TRANSACTIONS {
-            scope.spawn(move || find_in_transactions(planted_bug));
-        }
-    });
-}
-
-fn find_in_transactions(planted_bug: PlantedBug) {
-    let (seed, symptoms): (u64, &[&str]) = match planted_bug {
-        PlantedBug::AcceptLateEndTxn => (1, &["read while open", "aborted but committed"]),
-        PlantedBug::ReportRetriedCommitAborted => (3, &["EndTxn failed with TRANSACTION_ABORTABLE"]),
-        PlantedBug::AcceptLateMarker => (7, &["read while open", "aborted but committed", "lost commit"]),
-        PlantedBug::RejectRepeatedMarker => (4, &["has not committed since", "is still Prepare"]),
-        PlantedBug::ReuseVerification => (6, &["aborted but committed", "stuck"]),
-        PlantedBug::ForgetTimeout => (0, &["is still Ongoing"]),
-        PlantedBug::OmitEarlierAborts => (0, &["aborted but committed"]),
-        PlantedBug::ForgetOpenTransactions => (0, &["read while open", "aborted but committed"]),
-        PlantedBug::CutFetchAtStart => (0, &["lost record"]),
-        PlantedBug::ForgetPendingOffsets => (1, &["the stable offset"]),
-        _ => (0, &[]),
-    };
-    let found = is_found(planted_bug, seed..seed + SHORT_SEEDS_MAX, symptoms, |seed| {
-        cluster::transactions::run(seed, 20, Some(planted_bug))
-    });
-    assert!(found, "the simulator does not find {planted_bug:?}");
+    let parts = [Transactions, OldReads, Kill, MoveLeader, Shutdown, Freeze, Cut, SlowNetwork];
+    for planted_bug in PlantedBug::OF_TRANSACTIONS {
+        let symptoms: &[&str] = match planted_bug {
+            PlantedBug::AcceptLateEndTxn | PlantedBug::ForgetOpenTransactions => {
+                &["read while open", "aborted but committed"]
+            }
+            PlantedBug::ReportRetriedCommitAborted => &["EndTxn failed with TRANSACTION_ABORTABLE"],
+            PlantedBug::AcceptLateMarker => &["read while open", "aborted but committed", "lost commit"],
+            PlantedBug::RejectRepeatedMarker => &["has not committed since", "is still Prepare"],
+            PlantedBug::ReuseVerification => &["aborted but committed", "stuck"],
+            PlantedBug::ForgetTimeout => &["is still Ongoing"],
+            PlantedBug::OmitEarlierAborts => &["aborted but committed"],
+            PlantedBug::CutFetchAtStart => &["lost record"],
+            PlantedBug::ForgetPendingOffsets => &["the stable offset"],
+            _ => &[],
+        };
+        find_in_combined(planted_bug, &parts, symptoms);
+    }
 }
 
 #[test]
 fn simulator_finds_every_planted_bug_of_groups() {
-    std::thread::scope(|scope| {
-        for planted_bug in PlantedBug::OF_GROUPS {
-            scope.spawn(move || find_in_groups(planted_bug));
-        }
-    });
-}
-
-fn find_in_groups(planted_bug: PlantedBug) {
-    let symptoms: &[&str] = match planted_bug {
-        PlantedBug::AssumeRevoked => &["has two owners", "neither revoked it nor been removed"],
-        PlantedBug::SkipMemberEpoch => &["a stale commit"],
-        PlantedBug::ForgetStateBatches => &["confirmed Accept"],
-        PlantedBug::ArchiveReleased => &["without an acceptance or rejection"],
-        PlantedBug::SkipDeadLetters => &["without a dead letter"],
-        _ => &[],
-    };
-    let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
-        cluster::groups::run(seed, 10, Some(planted_bug))
-    });
-    assert!(found, "the simulator does not find {planted_bug:?}");
+    for planted_bug in PlantedBug::OF_GROUPS {
+        let (kind, symptoms): (Part, &[&str]) = match planted_bug {
+            PlantedBug::AssumeRevoked => (Groups, &["has two owners", "neither revoked it nor been removed"]),
+            PlantedBug::SkipMemberEpoch => (Groups, &["a stale commit"]),
+            PlantedBug::ForgetStateBatches => (ShareGroups, &["confirmed Accept"]),
+            PlantedBug::ArchiveReleased => (ShareGroups, &["without an acceptance or rejection"]),
+            PlantedBug::SkipDeadLetters => (ShareGroups, &["without a dead letter"]),
+            _ => unreachable!("{planted_bug:?} has no symptom"),
+        };
+        find_in_combined(planted_bug, &[kind, Kill, MoveLeader], symptoms);
+    }
 }
 
 #[test]
-fn simulator_finds_every_planted_bug_of_tiering() {
-    for planted_bug in PlantedBug::OF_TIERING {
-        let symptoms: &[&str] = match planted_bug {
-            PlantedBug::CountSegmentsTwice => &["sized must keep its records"],
-            PlantedBug::StartAtLocalStart => &["must keep its records from offset 0 on"],
-            _ => &[],
+fn simulator_finds_every_planted_bug_of_storage() {
+    for planted_bug in PlantedBug::OF_STORAGE {
+        let (parts, symptom): (&[Part], &str) = match planted_bug {
+            PlantedBug::CountSegmentsTwice => (&[Tier, SizeRetention, MoveLeader, Kill], "lost record"),
+            PlantedBug::StartAtLocalStart => (&[Tier, Kill, Shutdown], "lost record: offset 0"),
+            PlantedBug::CompareWithLogEnd => (&[RemoteReplication], "the ISR shrinks"),
+            PlantedBug::SpliceCompacted => {
+                (&[Compaction, ShortTombstones, Damage, ConstantScrub, SlowWork], "a deleted key is back")
+            }
+            PlantedBug::AcceptDivergedSource => (&[Divergence], "from a diverged replica"),
+            _ => unreachable!("{planted_bug:?} has no symptom"),
         };
-        let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
-            cluster::tiering::run(seed, 20, Some(planted_bug))
-        });
-        assert!(found, "the simulator does not find {planted_bug:?}");
+        find_in_combined(planted_bug, parts, &[symptom]);
     }
+}
+
+/// Searches the seeds of the combined world from 0 on, with plans that have exactly these parts.
+fn find_in_combined(planted_bug: PlantedBug, parts: &[Part], symptoms: &[&str]) {
+    let parts = BTreeSet::from_iter(parts.iter().copied());
+    let selection = Selection { with: parts.clone(), only: Some(parts) };
+    let found = is_found(planted_bug, 0..COMBINED_SEEDS_MAX, symptoms, |seed| {
+        combined::run(&Plan::of(seed, &selection), 15, Some(planted_bug))
+    });
+    assert!(found, "the simulator does not find {planted_bug:?}");
 }
 
 #[test]
@@ -171,15 +177,6 @@ fn simulator_finds_every_planted_bug_of_mirroring() {
     }
 }
 
-#[test]
-fn simulator_finds_the_splice_of_a_compacted_range() {
-    let (planted_bug, symptoms) = (PlantedBug::SpliceCompacted, ["deleted key", "aborted record"]);
-    let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, &symptoms, |seed| {
-        cluster::repair::run(seed, 15, Some(planted_bug))
-    });
-    assert!(found, "the simulator does not find {planted_bug:?}");
-}
-
 /// Runs seeds with a planted bug until one fails with one of its `symptoms`. Other failures do not count, because they
 /// are not what the bug was planted for.
 fn is_found<R>(
@@ -195,6 +192,6 @@ fn is_found<R>(
             Err(_) => "a node panicked".to_owned(),
         };
         println!("{planted_bug:?}, seed {seed}: {what}");
-        symptoms.iter().any(|symptom| what.contains(symptom))
+        KnownFault::of(&what).is_none() && symptoms.iter().any(|symptom| what.contains(symptom))
     })
 }

@@ -27,6 +27,7 @@ use ottla_record::{BatchBuilder, Batches, Compression};
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
 
+pub use self::operator::Change;
 use super::layout::{CLIENT_PORT, Layout, Site, Workload};
 use super::ledger::{Ledger, numbers};
 use super::topics::{PARTITIONS, PASSING_TOPIC, TOPIC};
@@ -76,7 +77,7 @@ pub struct Client {
     pub(super) request_timeout: Duration,
     /// The site of the nodes, if it may differ from the client's own.
     pub(super) site: Option<Site>,
-    nodes: i32,
+    pub(super) nodes: i32,
     pub(super) random: Random,
     ledger: Shared,
     acks: i16,
@@ -266,7 +267,7 @@ impl Client {
             let topic = CreatableTopic {
                 name: name.into(),
                 num_partitions,
-                replication_factor: 3,
+                replication_factor: -1,
                 configs: configs.iter().map(config).collect(),
                 ..Default::default()
             };

@@ -1,17 +1,19 @@
 //! A host: a disk, a clock, and while it is up a runtime with the node that ships.
 
 use std::future::Future;
-use std::path::PathBuf;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::Location;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{DamageKind, Disk, JournalConfig, SimDisk};
-use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, TRANSACTION_VERSION};
+
 use ottla_model::{Millis, Monotonic, Uuid};
 use ottla_runtime::clock::{self, Clock};
-use ottla_server::api::RequestHook;
+
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::environment::Environment;
 use ottla_server::node::{Node, RunningNode};
@@ -21,16 +23,11 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::groups::GroupTamper;
 use super::layout::{CLIENT_PORT, Layout, Workload};
 use super::life::{Life, SharedLife, lock, node};
 use super::net::Net;
-use super::session::Partition;
-use super::tamper::Tamper;
-use super::tiering::{DoubleCount, checkpoint_local_starts};
+use super::tamper;
 use super::topics::OFFSETS_PARTITIONS;
-use super::transactions::TransactionTamper;
-use super::transactions::remote_replication::CompareWithLogEnd;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
 use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
@@ -44,7 +41,17 @@ struct WorldClock {
     /// How far the wall clock is ahead.
     skew_ms: AtomicI64,
     sync_ms_max: i64,
+    delays: Mutex<Delays>,
     random: Mutex<Random>,
+}
+
+/// The places at which a node's background work falls behind its other tasks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Delays {
+    /// Selects a quarter of all places.
+    pub seed: Option<u64>,
+    /// All places in the source files whose paths end with this.
+    pub file: Option<&'static str>,
 }
 
 impl Clock for WorldClock {
@@ -61,6 +68,21 @@ impl Clock for WorldClock {
             0 => Duration::ZERO,
             max => Duration::from_millis(lock(&self.random).below(max) as u64),
         }
+    }
+
+    fn delay_at(&self, site: &'static Location<'static>) -> Duration {
+        let Delays { seed, file } = *lock(&self.delays);
+        let is_selected = |seed| {
+            let mut hasher = DefaultHasher::new();
+            (seed, site.file(), site.line()).hash(&mut hasher);
+            hasher.finish().is_multiple_of(4)
+        };
+        if !seed.is_some_and(is_selected) && !file.is_some_and(|file| site.file().ends_with(file)) {
+            return Duration::ZERO;
+        }
+        let mut random = lock(&self.random);
+        let ms_max = [5, 50, 500, 1_500][random.below(4) as usize];
+        Duration::from_millis(random.below(ms_max) as u64)
     }
 }
 
@@ -79,7 +101,8 @@ impl Driven {
         let runtime = runtime.expect("a runtime of one thread");
         let origin = runtime.block_on(async { Instant::now() });
         let (steady, random) = (AtomicI64::new(BEGIN_MS + now_ms as i64), Mutex::new(Random::new(seed)));
-        let clock = Arc::new(WorldClock { steady, skew_ms: 0.into(), sync_ms_max, random });
+        let clock =
+            Arc::new(WorldClock { steady, skew_ms: 0.into(), sync_ms_max, delays: Mutex::default(), random });
         Self { runtime, origin, since_ms: now_ms, clock }
     }
 
@@ -121,6 +144,8 @@ pub struct Host {
     /// Of each life's syncs.
     seeds: Random,
     sent_arrives: bool,
+    /// Whether a killed process leaves its writes unsynced, so that a later power failure can take them.
+    kill_keeps_unsynced: bool,
     up: Option<Driven>,
     life: SharedLife,
     stopping: Arc<Notify>,
@@ -135,6 +160,7 @@ pub struct Host {
     /// Nothing of it runs until then.
     pub paused_until: u64,
     pub skew_ms: i64,
+    pub delays: Delays,
 }
 
 /// Of a controller's directory with the metadata log, whose disk was replaced so many times.
@@ -145,8 +171,8 @@ pub fn replaced_directory_id(id: i32, times: u32) -> Uuid {
     }
 }
 
-fn second_directory_id(id: i32) -> Uuid {
-    Uuid::from_u128((2000 + id as u128) << 64 | 7)
+fn other_directory_id(id: i32, index: usize) -> Uuid {
+    Uuid::from_u128((2000 + id as u128) << 64 | (7 + index as u128))
 }
 
 fn config(id: i32, layout: &Layout) -> ServerConfig {
@@ -178,11 +204,12 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
          offsets.topic.replication.factor=3\nnum.recovery.threads.per.data.dir=1\nlog.cleaner.threads=1\n\
          replica.fetch.wait.max.ms=200\nnum.replica.fetchers=2\nlog.roll.ms=8000\n\
          log.cleaner.backoff.ms=1000\ngroup.initial.rebalance.delay.ms=500\n\
-         metadata.log.max.record.bytes.between.snapshots=20000\n{}{}{}",
+         metadata.log.max.record.bytes.between.snapshots=20000\n{}{}{}{}",
         layout.log_dirs.join(","),
         if layout.synced { "log.flush.interval.messages=1\n" } else { "" },
         layout.scrub.properties(),
-        layout.workload.properties(id)
+        layout.workload.properties(id),
+        layout.properties
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
     let mut config = ServerConfig::from_properties(&properties).expect("the configs are valid").0;
@@ -200,7 +227,8 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
 
 fn format(disk: &SimDisk, config: &ServerConfig, options: FormatOptions, directory: Uuid) {
     // The directory with the metadata log is formatted last; an initial controller's has its id from the quorum.
-    let others = config.log_dirs.iter().skip(1).map(|_| second_directory_id(config.node_id.0));
+    let others = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir);
+    let others = (0..others.count()).map(|index| other_directory_id(config.node_id.0, index));
     let mut ids = others.chain([directory]);
     let next_id = || ids.next().expect("an id for each directory");
     storage::format(disk, config, &options, Millis(BEGIN_MS), next_id)
@@ -221,13 +249,7 @@ impl Host {
             true => Quorum::Initial(layout.controllers.clone().map(initial_controller).collect()),
             false => Quorum::Configured,
         };
-        let features = match layout.workload {
-            Workload::Transactions { version } => vec![(TRANSACTION_VERSION.to_owned(), version)],
-            Workload::Matrix { has_elr } => {
-                vec![(ELIGIBLE_LEADER_REPLICAS_VERSION.to_owned(), has_elr.into())]
-            }
-            _ => Vec::new(),
-        };
+        let features = layout.features.clone();
         let release_version = layout.release.map(str::to_owned);
         let cluster_id = layout.workload.site().cluster_id().to_owned();
         let options =
@@ -243,6 +265,7 @@ impl Host {
             sync_ms_max: layout.sync_ms_max,
             seeds: Random::new(layout.sync_seed ^ id as u64),
             sent_arrives: layout.sent_arrives,
+            kill_keeps_unsynced: layout.workload == Workload::Combined,
             up: None,
             life: Arc::default(),
             stopping: Arc::default(),
@@ -252,6 +275,7 @@ impl Host {
             may_find_damage: planted_bug.is_some(),
             paused_until: 0,
             skew_ms: 0,
+            delays: Delays::default(),
         }
     }
 
@@ -262,6 +286,35 @@ impl Host {
         let quorum = if self.config.quorum.voters.is_empty() { Quorum::None } else { Quorum::Configured };
         let options = FormatOptions { cluster_id: CLUSTER.into(), quorum, ..FormatOptions::default() };
         format(&self.disk, &self.config, options, replaced_directory_id(self.id, times));
+    }
+
+    /// Replaces log directories of a host that is down by empty ones, which get new ids.
+    pub(super) fn replace_dirs(&self, dirs: &[PathBuf]) {
+        dirs.iter().for_each(|dir| self.remove_dir(dir));
+        let is_voter = self.config.roles.controller && self.config.quorum.voters.is_empty();
+        let quorum = if is_voter { Quorum::None } else { Quorum::Configured };
+        let options = FormatOptions {
+            cluster_id: CLUSTER.into(),
+            quorum,
+            ignore_formatted: true,
+            ..FormatOptions::default()
+        };
+        storage::format(&self.disk, &self.config, &options, Millis(BEGIN_MS), ottla_runtime::random::uuid)
+            .expect("an empty directory can be formatted");
+    }
+
+    /// Takes a log directory out of the configs of a host that is down.
+    pub(super) fn give_up_dir(&mut self, dir: &Path) {
+        self.remove_dir(dir);
+        self.config.log_dirs.retain(|known| known != dir);
+    }
+
+    /// Removes a directory durably from the disk of a host that is down.
+    pub(super) fn remove_dir(&self, dir: &Path) {
+        self.disk.heal();
+        let removed =
+            self.disk.remove_dir(dir).and_then(|()| self.disk.sync_dir(dir.parent().unwrap_or(dir)));
+        removed.expect("the directory exists");
     }
 
     /// Returns a host that is down, with a snapshot of this one's disk, on another network.
@@ -287,24 +340,12 @@ impl Host {
         let disk = planted_bug::disk(&self.disk, self.planted_bug);
         if self.planted_bug == Some(PlantedBug::StartAtLocalStart) {
             // A directory has no checkpoint before its first retention.
-            self.config.log_dirs.iter().for_each(|dir| _ = checkpoint_local_starts(&self.disk, dir));
+            self.config.log_dirs.iter().for_each(|dir| _ = tamper::checkpoint_local_starts(&self.disk, dir));
         }
         if self.planted_bug == Some(PlantedBug::ForgetRecords) {
             self.config.log_dirs.iter().for_each(|dir| planted_bug::discard_damaged_journal(&disk, dir));
         }
-        let hook = self.planted_bug.map(|planted_bug| -> Arc<dyn RequestHook> {
-            if PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
-                Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life)))
-            } else if PlantedBug::OF_GROUPS.contains(&planted_bug) {
-                Arc::new(GroupTamper::new(planted_bug))
-            } else if planted_bug == PlantedBug::CompareWithLogEnd {
-                Arc::new(CompareWithLogEnd::new(Arc::clone(&self.life)))
-            } else if planted_bug == PlantedBug::CountSegmentsTwice {
-                Arc::new(DoubleCount::new(Arc::clone(&self.life)))
-            } else {
-                Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life)))
-            }
-        });
+        let hook = self.planted_bug.map(|planted_bug| tamper::hook(planted_bug, Arc::clone(&self.life)));
         let (network, store) = (self.net.of(self.id), Some(Arc::clone(&self.store)));
         let environment = Environment { disk, network, store, hook, ..Environment::default() };
         let (config, life) = (self.config.clone(), Arc::clone(&self.life));
@@ -340,14 +381,12 @@ impl Host {
         }
     }
 
-    pub(super) fn log_dirs(&self) -> &[PathBuf] {
-        &self.config.log_dirs
+    pub(super) fn metadata_dir(&self) -> &Path {
+        &self.config.metadata_log_dir
     }
 
-    /// Returns the directory of a replica, if the host has one.
-    pub(super) fn directory(&self, partition: Partition) -> Option<PathBuf> {
-        let mut candidates = self.log_dirs().iter().map(|dir| dir.join(partition.to_string()));
-        candidates.find(|dir| self.disk.list(dir).is_ok())
+    pub(super) fn log_dirs(&self) -> &[PathBuf] {
+        &self.config.log_dirs
     }
 
     pub fn runs_on_two_dirs(&self) -> bool {
@@ -361,6 +400,24 @@ impl Host {
     /// The node, once it has started.
     pub fn node(&self) -> Option<Arc<Node>> {
         node(&self.life).filter(|_| self.is_up() && !self.is_stopping)
+    }
+
+    /// Returns the node also while it shuts down.
+    pub(super) fn live_node(&self) -> Option<Arc<Node>> {
+        node(&self.life).filter(|_| self.is_up())
+    }
+
+    /// Returns whether the reason of an exit names a fault that this host's disk has.
+    pub(super) fn explains(&self, reason: &str) -> bool {
+        let errors = [
+            "injected",
+            "Input/output error",
+            "no storage space",
+            "is full",
+            "Too many open files",
+            "log directories have failed",
+        ];
+        self.disk_is_broken && errors.iter().any(|error| reason.contains(error))
     }
 
     /// Fails if the node has reported damage that the run has not caused.
@@ -399,6 +456,7 @@ impl Host {
         {
             self.disk.set_clock_ms(BEGIN_MS + now_ms as i64 + self.skew_ms);
             driven.clock.skew_ms.store(self.skew_ms, Ordering::Relaxed);
+            *lock(&driven.clock.delays) = self.delays;
             driven.run_until(now_ms);
         }
     }
@@ -406,7 +464,8 @@ impl Host {
     /// The process is gone at once; of what it wrote the image is left.
     pub fn crash(&mut self, image: CrashImage) {
         self.net.crash(self.id, self.sent_arrives);
-        let left = self.disk.crash(image);
+        let is_kill = image == CrashImage::ProcessKilled && self.kill_keeps_unsynced;
+        let left = if is_kill { self.disk.kill() } else { self.disk.crash(image) };
         *lock(&self.life) = Life::Starting;
         if let Some(driven) = self.up.take() {
             driven.end();

@@ -8,31 +8,8 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::broker::partition::PartitionHandle;
 use ottla_server::node::Node;
-use ottla_tier::METADATA_TOPIC;
 
 use super::host::Host;
-use super::topics::{
-    COMPACTED_TOPIC, DEAD_LETTER_TOPIC, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC,
-    SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC, SIZED_TOPIC, STATE_PARTITIONS, STATE_TOPIC, SWITCHED_TOPIC,
-    SYNCED_TOPIC, TIER_METADATA_PARTITIONS, TIMED_TOPIC, TOPIC, TRIMMED_TOPIC,
-};
-
-/// The topics of all workloads, with their partition counts.
-const TOPICS: [(&str, i32); 13] = [
-    (TOPIC, PARTITIONS),
-    (PASSING_TOPIC, PARTITIONS),
-    (OFFSETS_TOPIC, OFFSETS_PARTITIONS),
-    (STATE_TOPIC, STATE_PARTITIONS),
-    (COMPACTED_TOPIC, 1),
-    (SHARE_STATE_TOPIC, SHARE_STATE_PARTITIONS),
-    (DEAD_LETTER_TOPIC, 1),
-    (SYNCED_TOPIC, 1),
-    (SIZED_TOPIC, 1),
-    (TIMED_TOPIC, 1),
-    (TRIMMED_TOPIC, 1),
-    (SWITCHED_TOPIC, 1),
-    (METADATA_TOPIC, TIER_METADATA_PARTITIONS),
-];
 
 #[derive(Debug, Default)]
 pub struct Invariants {
@@ -41,8 +18,8 @@ pub struct Invariants {
     committed: HighWatermarks,
     /// What was committed when a host was down last.
     committed_before: BTreeMap<NodeId, HighWatermarks>,
-    /// The partitions whose replicas have all lost committed records.
-    wiped: BTreeSet<(Uuid, i32)>,
+    /// The partitions that may have lost committed records, by topic name. Only their present leaders count.
+    shortened: BTreeSet<(String, i32)>,
 }
 
 /// The highest that any leader has shown, by topic and partition.
@@ -62,23 +39,24 @@ impl Invariants {
             self.committed_before.insert(NodeId(host.id), self.committed.clone());
         }
         for (node, image) in &nodes {
-            for (topic, partitions) in TOPICS {
-                let Some(id) = image.topics.by_name(topic).map(|topic| topic.id) else { continue };
-                for partition in 0..partitions {
-                    self.check_leader(node, (topic, id), partition)?;
-                    check_in_sync(node, image, &nodes, (topic, id), partition, &self.wiped)?;
-                    self.check_returned(node, image, (topic, id), partition)?;
+            for known in image.topics.iter() {
+                let topic = (&*known.name, known.id);
+                for &partition in known.partitions.keys() {
+                    let is_shortened = self.shortened.iter().any(|it| (&*it.0, it.1) == (topic.0, partition));
+                    self.check_leader(node, topic, partition)?;
+                    check_in_sync(node, image, &nodes, topic, partition, is_shortened)?;
+                    if !is_shortened {
+                        self.check_returned(node, image, topic, partition)?;
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// Forgets what a partition has committed. All its replicas must be down.
-    pub fn forget_committed(&mut self, partition: (Uuid, i32)) {
-        self.committed.remove(&partition);
-        self.committed_before.values_mut().for_each(|committed| _ = committed.remove(&partition));
-        self.wiped.insert(partition);
+    /// Allows a partition to lose what earlier leaders have committed. Returns whether that is new.
+    pub fn allow_shorter(&mut self, topic: &str, partition: i32) -> bool {
+        self.shortened.insert((topic.to_owned(), partition))
     }
 
     fn check_leader(&mut self, node: &Node, (topic, id): (&str, Uuid), partition: i32) -> Result<(), String> {
@@ -88,7 +66,7 @@ impl Invariants {
             return Ok(());
         }
         let committed = self.committed.entry((id, partition)).or_insert(Offset::ZERO);
-        *committed = committed_end(&handle, &self.wiped).max(*committed);
+        *committed = committed_end(&handle, false).max(*committed);
         let known = self.leaders.entry((id, partition)).or_insert((epoch, node.id()));
         if known.0 < epoch {
             *known = (epoch, node.id());
@@ -140,14 +118,14 @@ fn check_in_sync(
     nodes: &[(Arc<Node>, Arc<MetadataImage>)],
     (topic, topic_id): (&str, Uuid),
     partition: i32,
-    wiped: &BTreeSet<(Uuid, i32)>,
+    is_shortened: bool,
 ) -> Result<(), String> {
     let Ok(handle) = leader.broker().partitions.by_id(topic_id, partition) else { return Ok(()) };
     let known = image.topics.partition(topic_id, partition);
     let Some(known) = known.filter(|known| known.leader_epoch == handle.leader_epoch()) else {
         return Ok(());
     };
-    let committed = committed_end(&handle, wiped);
+    let committed = committed_end(&handle, is_shortened);
     let in_sync = handle.replicas.load();
     // The ISR can grow and shrink to the same set before the leader's metadata shows either change. The first change
     // has then replaced the ELR.
@@ -180,12 +158,11 @@ fn check_in_sync(
 
 /// Returns the offset up to which the ISR must have a leader's log. A mirror's leader skips the offsets that its source
 /// has deleted without waiting for its followers, so the high watermark of its empty log commits nothing. The same
-/// holds for the leader of a wiped partition, which continues after its tier.
-fn committed_end(leader: &PartitionHandle, wiped: &BTreeSet<(Uuid, i32)>) -> Offset {
+/// holds for the leader of a shortened partition, which continues after its tier.
+fn committed_end(leader: &PartitionHandle, is_shortened: bool) -> Offset {
     let view = leader.view();
     let has_skipped = leader.mirror().is_some() && view.high_watermark() == view.log_start_offset()
-        || wiped.contains(&(leader.topic_id, leader.name.partition))
-            && view.high_watermark() == view.local_start_offset();
+        || is_shortened && view.high_watermark() == view.local_start_offset();
     if has_skipped { Offset::ZERO } else { view.high_watermark() }
 }
 

@@ -1,7 +1,6 @@
 //! What a workload's clients report: lines for the event log, the first violation, and counts of events.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 
 #[derive(Debug, Default)]
 pub struct Journal {
@@ -20,12 +19,6 @@ impl Journal {
     }
 }
 
-/// The events that a workload counts.
-pub trait Counted: Copy + Ord {
-    /// Returns the text that follows the count.
-    fn plural(self) -> &'static str;
-}
-
 /// How often each event occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts<E>(BTreeMap<E, usize>);
@@ -36,7 +29,11 @@ impl<E> Default for Counts<E> {
     }
 }
 
-impl<E: Counted> Counts<E> {
+impl<E: Copy + Ord> Counts<E> {
+    pub fn iter(&self) -> impl Iterator<Item = (E, usize)> {
+        self.0.iter().map(|(event, count)| (*event, *count))
+    }
+
     pub fn get(&self, event: E) -> usize {
         self.0.get(&event).copied().unwrap_or(0)
     }
@@ -47,13 +44,5 @@ impl<E: Counted> Counts<E> {
 
     pub(super) fn count(&mut self, event: E, times: usize) {
         *self.0.entry(event).or_default() += times;
-    }
-}
-
-impl<E: Counted> fmt::Display for Counts<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> =
-            self.0.iter().map(|(event, count)| format!("{count} {}", event.plural())).collect();
-        f.write_str(&if counts.is_empty() { "none".to_owned() } else { counts.join(", ") })
     }
 }

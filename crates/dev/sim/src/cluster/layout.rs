@@ -30,6 +30,10 @@ pub struct Layout {
     /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
     pub replaces_controllers: bool,
     pub scrub: Scrub,
+    /// The lines that override every node's other properties.
+    pub properties: String,
+    /// The feature levels that differ from the release's.
+    pub features: Vec<(String, i16)>,
     pub workload: Workload,
 }
 
@@ -47,7 +51,7 @@ impl Scrub {
     pub(super) fn of_run(seed: u64, workload: Workload, planted_bug: Option<PlantedBug>) -> Self {
         match Random::new(seed.rotate_left(32)).below(4) {
             // Checkpoints would hide the planted bugs that need unsynced records. The scripts need those too.
-            _ if planted_bug.is_some() && workload != Workload::Repair => Self::Default,
+            _ if planted_bug.is_some() => Self::Default,
             0 | 1 => Self::Default,
             2 if !matches!(workload, Workload::Scenario(_)) => Self::ConstantNearLogEnd,
             _ => Self::Constant,
@@ -72,22 +76,12 @@ pub enum Workload {
     Mixed,
     /// Pipelining producers, under scripted faults.
     Scenario(Scenario),
-    /// The clients of [`super::transactions`], on a cluster that is formatted with this `transaction.version`.
-    Transactions { version: i16 },
-    /// The clients of [`super::groups`].
-    Groups,
-    /// The clients of [`super::tiering`]. The brokers up to this id have `follower.fetch.last.tiered.offset.enable`.
-    Tiering { skipping_brokers: i32 },
-    /// The clients of [`super::transactions::remote_replication`].
-    RemoteReplication,
-    /// The clients of [`super::repair`].
-    Repair,
-    /// The loop and the clients of [`super::balancing`].
-    Balancing,
+    /// The clients and faults of [`super::combined`].
+    Combined,
     /// One of the two clusters of [`super::mirroring`].
     Mirroring(Site),
     /// The scripts of [`super::matrix`].
-    Matrix { has_elr: bool },
+    Matrix,
 }
 
 /// The place of a cluster in the network. Only mirroring has a cluster in the west.

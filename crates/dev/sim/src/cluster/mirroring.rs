@@ -47,8 +47,10 @@ pub use self::counts::{Counts, Event};
 use self::operator::Plan;
 use self::state::{Actor, SharedHistory, SiteState};
 use self::sync::Rounds;
+use super::allowances::Allowance;
 use super::client::Client;
 use super::faults;
+use super::journal;
 use super::layout::{BROKERS, Site, Workload};
 use super::life::lock;
 use super::run::{DELAY_MS_MAX, REQUEST_TIMEOUT, Run, WAIT_MS_MAX};
@@ -63,6 +65,7 @@ pub struct Report {
     /// A hash of every byte that arrived anywhere, and of its time.
     pub trace: u64,
     pub counts: Counts,
+    pub allowances: journal::Counts<Allowance>,
 }
 
 /// Runs one seed with faults for the given simulated time, then heals all faults and audits the result.
@@ -110,7 +113,11 @@ impl Sites<'_> {
         let mut history = lock(&self.history);
         audit::check(self.worlds(), &mut history)?;
         history.counts.count(Event::Crash, self.worlds().iter().map(|world| world.crashes).sum());
-        Ok(Report { trace: self.runs[0].world.net.trace(), counts: history.counts.clone() })
+        Ok(Report {
+            trace: self.runs[0].world.net.trace(),
+            counts: history.counts.clone(),
+            allowances: history.allowances.clone(),
+        })
     }
 
     fn worlds(&self) -> [&World; 2] {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
 use ottla_coordinator::partition_for;
 use ottla_model::{ErrorCode, Uuid};
@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use super::client::Client;
 use super::journal::Journal;
 use super::layout::{BROKERS, CLIENT_PORT};
-use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
+use super::topics::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 
 /// How often a request is sent before the client gives up.
 pub const ATTEMPTS_MAX: usize = 12;
@@ -35,6 +35,11 @@ pub struct Partition {
 impl Partition {
     pub const fn new(topic: &'static str, index: i32) -> Self {
         Self { topic, index }
+    }
+
+    /// Returns a partition of one of the combined world's topics.
+    pub fn named(topic: &str, index: i32) -> Option<Self> {
+        Some(Self::new(topics::constant(topic)?, index))
     }
 }
 
@@ -110,8 +115,13 @@ impl<C> Clone for Shared<C> {
 }
 
 impl<C> Shared<C> {
+    #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, State<C>> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        match self.0.try_lock() {
+            Ok(state) => state,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => panic!("the only thread locks the state twice"),
+        }
     }
 }
 
@@ -185,6 +195,7 @@ impl<C: Checker> Session<C> {
         })
     }
 
+    #[track_caller]
     pub fn state(&self) -> MutexGuard<'_, State<C>> {
         self.shared.lock()
     }
@@ -198,7 +209,7 @@ impl<C: Checker> Session<C> {
     }
 
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.client.random.below(choices.len() as i64) as usize]
+        self.client.random.pick(choices)
     }
 
     pub fn leader(&self, partition: Partition) -> Leader {

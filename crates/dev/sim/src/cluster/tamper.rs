@@ -1,7 +1,12 @@
 //! Planted bugs in a broker's request handling: it handles a modified request, or none.
 
+mod groups;
+mod remote_replication;
+mod tiering;
+mod transactions;
+
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use ottla_coordinator::partition_for;
@@ -26,9 +31,27 @@ use ottla_protocol::{ApiKey, Decoder, Encoder, Message, Segment, Str, encode_res
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
 use ottla_server::broker::repair::RepairBug;
 
+use self::groups::GroupTamper;
+use self::remote_replication::CompareWithLogEnd;
+use self::tiering::DoubleCount;
+pub use self::tiering::checkpoint_local_starts;
+use self::transactions::TransactionTamper;
 use super::life::{SharedLife, node};
 use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 use crate::planted_bug::PlantedBug;
+
+/// Returns the request hook of a node with a planted bug.
+pub fn hook(planted_bug: PlantedBug, life: SharedLife) -> Arc<dyn RequestHook> {
+    match planted_bug {
+        _ if PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) => {
+            Arc::new(TransactionTamper::new(planted_bug, life))
+        }
+        _ if PlantedBug::OF_GROUPS.contains(&planted_bug) => Arc::new(GroupTamper::new(planted_bug)),
+        PlantedBug::CompareWithLogEnd => Arc::new(CompareWithLogEnd::new(life)),
+        PlantedBug::CountSegmentsTwice => Arc::new(DoubleCount::new(life)),
+        _ => Arc::new(Tamper::new(planted_bug, life)),
+    }
+}
 
 /// A node with one of the faults.
 #[derive(Debug)]
@@ -218,11 +241,11 @@ fn nothing_committed(request: &OffsetFetchRequest) -> OffsetFetchResponse {
     OffsetFetchResponse { groups: groups.collect(), ..Default::default() }
 }
 
-pub(super) fn decode<M: Message>(context: &RequestContext, body: Bytes) -> Option<M> {
+fn decode<M: Message>(context: &RequestContext, body: Bytes) -> Option<M> {
     M::decode(&mut Decoder::new(body), context.api_version).ok()
 }
 
-pub(super) fn replace<M: Message>(
+fn replace<M: Message>(
     context: &RequestContext,
     body: Bytes,
     change: impl FnOnce(&mut M),
@@ -234,7 +257,7 @@ pub(super) fn replace<M: Message>(
     Some(Intervention::Replace(e.finish_bytes().ok()?))
 }
 
-pub(super) fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Intervention> {
+fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Intervention> {
     let (key, version) = (context.api_key.kafka()?, context.api_version);
     let segments = encode_response(key, version, context.correlation_id, response).ok()?;
     // Without the frame's length.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_commit_log::LogView;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_model::{NodeId, Offset, Uuid};
 use ottla_rpc::RpcNetwork;
@@ -18,9 +19,10 @@ use super::invariants::Invariants;
 use super::layout::{BROKERS, Layout, Scenario, Scrub, Workload};
 use super::ledger::PartitionState;
 use super::net::Net;
-use super::node_log;
+use super::session::Partition;
 use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, TOPIC};
 use crate::planted_bug::PlantedBug;
+use crate::probes;
 use crate::random::Random;
 use crate::world::Failure;
 
@@ -57,8 +59,13 @@ pub struct World {
     pub(super) store: Arc<MemoryStore>,
     pub(super) clients: Driven,
     pub(super) ledger: Shared,
-    /// `None` once committed records may be truncated, as the alignment of a mirror does.
-    pub(super) invariants: Option<Invariants>,
+    pub(super) invariants: Invariants,
+    /// The number of hosts, from the first on, that are brokers.
+    pub(super) brokers: i32,
+    /// The hosts that have crashed between two disk operations, until the workload takes them.
+    pub(super) interrupted: Vec<i32>,
+    /// The number of nodes that have exited because of their disks.
+    pub(super) disk_exits: usize,
     /// For each host: the last image that was checked.
     images: BTreeMap<i32, Offset>,
     pub(super) crashes: usize,
@@ -92,9 +99,20 @@ pub(super) fn simulate<R>(
     workload: Workload,
     script: impl FnOnce(&mut World) -> Result<R, String>,
 ) -> Result<R, Failure> {
+    simulate_in(seed, || World::new(seed, planted_bug, workload, None), script)
+}
+
+/// Runs `script` in the world that `build` returns.
+pub(super) fn simulate_in<R>(
+    seed: u64,
+    build: impl FnOnce() -> World,
+    script: impl FnOnce(&mut World) -> Result<R, String>,
+) -> Result<R, Failure> {
+    probes::watch_panics();
     random::set_for_thread(Some(seed));
-    let mut world = World::new(seed, planted_bug, workload, None);
+    let mut world = build();
     let outcome = script(&mut world);
+    probes::add_simulated_ms(world.now_ms);
     random::set_for_thread(None);
     ottla_runtime::clock::set_for_thread(None);
     outcome.map_err(|what| {
@@ -128,28 +146,16 @@ impl World {
             replaces_controllers: apart.chance(500),
             sync_seed: apart.number(),
             scrub: Scrub::of_run(seed, workload, planted_bug),
+            properties: String::new(),
+            features: Vec::new(),
             workload,
         };
         if workload.has_sessions() {
             // A quorum of one is cheap to simulate, and the other workloads test its elections.
             layout.controllers = BROKERS + 1..=BROKERS + 1;
             layout.sync_ms_max /= 10;
-        }
-        if workload == Workload::Groups {
-            // Dead-letter topics need the newest `share.version`.
-            layout.release = None;
-        }
-        if let Workload::Tiering { .. }
-        | Workload::RemoteReplication
-        | Workload::Repair
-        | Workload::Mirroring(_) = workload
-        {
             // The producers use `transaction.version` 2.
             layout.release = None;
-        }
-        if workload == Workload::Balancing {
-            // No host loses power: with two replicas on three brokers, the cluster never counts as whole.
-            layout.synced = false;
         }
         if let Workload::Scenario(Scenario::ProcessesAreKilled | Scenario::ConnectionsAreRejected) = workload
         {
@@ -164,20 +170,30 @@ impl World {
                 ..layout
             };
         }
-        let synced = layout.synced;
         // Controllers that are paused together with their brokers fence no broker.
         let is_apart = *layout.controllers.start() > BROKERS;
         let last_in_sync = (is_apart && apart.chance(400)).then(|| 1 + apart.below(BROKERS.into()) as i32);
+        Self { last_in_sync, ..Self::of_layout(&layout, random, net, planted_bug) }
+    }
+
+    /// Builds a cluster whose hosts start in the first step.
+    pub(super) fn of_layout(
+        layout: &Layout,
+        mut random: Random,
+        net: Net,
+        planted_bug: Option<PlantedBug>,
+    ) -> Self {
+        let (workload, synced) = (layout.workload, layout.synced);
         let store = MemoryStore::new();
         let hosts: Vec<Host> =
-            layout.hosts().map(|id| Host::format(id, &layout, &net, store.clone(), planted_bug)).collect();
+            layout.hosts().map(|id| Host::format(id, layout, &net, store.clone(), planted_bug)).collect();
         let ledger = Shared::default();
         // Only the operator changes the voters.
         lock(&ledger).all_vote = workload != Workload::Mixed;
         let clients = Driven::new(0, 0, 0);
         let rpc = RpcNetwork::over(net.of(CLIENTS));
         let acks = if planted_bug == Some(PlantedBug::AnswerEarly) { 1 } else { -1 };
-        for task in client::tasks(&rpc, &layout, &mut random, &ledger, acks) {
+        for task in client::tasks(&rpc, layout, &mut random, &ledger, acks) {
             clients.spawn(task);
         }
         let (due, event_log) = (layout.hosts().map(|id| (1, id)).collect(), vec![format!("{layout:?}")]);
@@ -190,7 +206,10 @@ impl World {
             store,
             clients,
             ledger,
-            invariants: Some(Invariants::default()),
+            invariants: Invariants::default(),
+            brokers: *layout.brokers.end(),
+            interrupted: Vec::new(),
+            disk_exits: 0,
             images: BTreeMap::new(),
             crashes,
             stops,
@@ -202,7 +221,7 @@ impl World {
             full_disks: Vec::new(),
             synced,
             lost_power,
-            last_in_sync,
+            last_in_sync: None,
             event_log,
         }
     }
@@ -316,7 +335,7 @@ impl World {
         let count = self.hosts.len();
         for index in (0..count).map(|index| (first + index) % count) {
             self.hosts[index].run_until(now);
-            node_log::take().iter().for_each(|line| self.note(format!("node {}: {line}", index + 1)));
+            probes::take_lines().iter().for_each(|line| self.note(format!("node {}: {line}", index + 1)));
 
             self.look_after(index)?;
         }
@@ -325,11 +344,11 @@ impl World {
         if self.lost_power.is_some() && is_due && self.all_in_sync() {
             self.lost_power = None;
         }
-        if let Some(invariants) = self.invariants.as_mut().filter(|_| now.is_multiple_of(INVARIANTS_EVERY_MS))
-        {
-            invariants.check(&self.hosts)?;
+        if let Some(panic) = probes::take_panic() {
+            return Err(format!("a task has {panic}"));
         }
         if now.is_multiple_of(INVARIANTS_EVERY_MS) {
+            self.invariants.check(&self.hosts)?;
             self.hosts.iter().try_for_each(Host::check_findings)?;
         }
         self.note_metadata();
@@ -348,7 +367,7 @@ impl World {
                 continue;
             }
             let mut ledger = lock(&self.ledger);
-            for known in (1..=BROKERS).filter_map(|broker| image.cluster.broker(NodeId(broker))) {
+            for known in (1..=self.brokers).filter_map(|broker| image.cluster.broker(NodeId(broker))) {
                 ledger.knows(host, known.id.0, known.epoch.0);
             }
             let partitions =
@@ -369,6 +388,13 @@ impl World {
     /// Takes away what has ended.
     fn look_after(&mut self, index: usize) -> Result<(), String> {
         let id = index as i32 + 1;
+        if self.hosts[index].is_up() && self.hosts[index].disk.stopped() {
+            // The node has run on to the end of this step, and nothing of that may arrive anywhere.
+            self.net.crash(id, false);
+            self.note(format!("host {id} is interrupted between two disk operations"));
+            self.crash(id, CrashImage::ProcessKilled);
+            self.interrupted.push(id);
+        }
         if self.hosts[index].has_stopped() {
             self.stops += 1;
             self.note(format!("host {id} has stopped"));
@@ -376,7 +402,8 @@ impl World {
             self.comes_back(id, 9_000);
         }
         match self.hosts[index].ended() {
-            Some(reason) if self.hosts[index].disk_is_broken || self.led_before(id, &reason) => {
+            Some(reason) if self.hosts[index].explains(&reason) || self.led_before(id, &reason) => {
+                self.disk_exits += 1;
                 self.note(format!("node {id} exits: {reason}"));
                 self.crash(id, CrashImage::ProcessKilled);
                 Ok(())
@@ -509,25 +536,6 @@ impl World {
         self.lost_power.is_none() && self.all_in_sync()
     }
 
-    /// Returns whether the cluster is whole, and no disk is full.
-    pub(super) fn is_calm(&self) -> bool {
-        self.is_whole() && self.full_disks.is_empty()
-    }
-
-    /// Treats a host like one that has lost power, so that no other loses records until it is in sync again.
-    pub(super) fn expect_lost_records(&mut self, id: i32) {
-        self.lost_power = Some(id);
-    }
-
-    /// Tells the invariants that all replicas of a partition have lost committed records.
-    pub(super) fn forget_committed(&mut self, topic: &str, partition: i32) {
-        let mut nodes = self.hosts.iter().filter_map(Host::node);
-        let id = nodes.find_map(|node| node.image().topics.by_name(topic).map(|topic| topic.id));
-        if let Some((invariants, id)) = self.invariants.as_mut().zip(id) {
-            invariants.forget_committed((id, partition));
-        }
-    }
-
     /// Whether a host that lost power may still lack what was acknowledged.
     pub fn has_lost_power(&self) -> bool {
         self.lost_power.is_some()
@@ -625,7 +633,7 @@ impl World {
 }
 
 /// A replica's log from its beginning to its end.
-pub(super) fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
+fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
     let handle = node.broker().partitions.by_id(topic, partition).map_err(|code| code.name().to_owned())?;
     let view = handle.view();
     let (mut at, end) = (view.log_start_offset(), view.log_end_offset());
@@ -654,4 +662,12 @@ fn first_difference(one: Bytes, other: Bytes) -> String {
         Some((one, other)) => format!("{one} and {other}"),
         None => "the batch headers that both have are equal".to_owned(),
     }
+}
+
+/// Returns the log of a running replica.
+pub(super) fn view(world: &World, host: i32, partition: Partition) -> Result<LogView, String> {
+    let node = world.hosts[host as usize - 1].node().ok_or_else(|| format!("host {host} is down"))?;
+    let handle = node.broker().partitions.by_name(partition.topic, partition.index);
+    let handle = handle.map_err(|code| format!("{partition} on host {host}: {}", code.name()))?;
+    handle.run_blocking(|it| it.log.view()).ok_or_else(|| format!("{partition} has left host {host}"))
 }

@@ -1,15 +1,11 @@
 //! A few fixed seeds must pass, do real work, and give the same trace every time.
 
-mod balancing;
+mod batches;
 mod cluster;
+mod combined;
 mod ensemble;
-mod groups;
 mod matrix;
 mod mirroring;
-mod remote_replication;
-mod repair;
-mod tiering;
-mod transactions;
 
 use ottla_sim::{Report, run};
 

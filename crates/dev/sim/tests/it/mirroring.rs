@@ -27,7 +27,7 @@ fn mirrors_lose_and_duplicate_nothing_in_seeds_that_have_every_event() {
         counts.add(&passed(run(seed, 8, None)).counts);
         EVENTS.iter().all(|event| counts.get(*event) > 0)
     });
-    assert!(has_all, "the runs have only {counts}");
+    assert!(has_all, "the runs have only {counts:?}");
 }
 
 #[test]

@@ -3,8 +3,9 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::configs::AlterOperation;
 use ottla_metadata::features::{KRAFT_VERSION, METADATA_VERSION, MetadataVersion};
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{ConfigResourceType, ErrorCode, Uuid};
 use ottla_protocol::api::add_raft_voter::{AddRaftVoterRequest, Listener};
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -14,6 +15,9 @@ use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData, ReplicaState,
 };
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use ottla_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
@@ -27,6 +31,9 @@ const TIMEOUT_MS: i32 = 3_000;
 const UPGRADE: i8 = 1;
 /// Levels of `metadata.version` since the oldest release that a simulated cluster begins with.
 const LEVELS: i64 = 7;
+
+/// The name of a config, an operation and its value.
+pub type Change<'a> = (&'a str, AlterOperation, &'a str);
 
 impl Client {
     /// One request after the other. At the end every partition is to have a replica on every broker, and every
@@ -198,6 +205,30 @@ impl Client {
             ..Default::default()
         };
         self.ask_anybody(&request).await;
+    }
+
+    /// Sends one request that changes the configs of a resource.
+    pub async fn alter_configs(
+        &mut self,
+        node: i32,
+        (kind, name): (ConfigResourceType, &str),
+        changes: &[Change<'_>],
+    ) -> Result<(), ErrorCode> {
+        let configs = changes.iter().map(|&(name, operation, value)| AlterableConfig {
+            name: name.into(),
+            config_operation: operation as i8,
+            value: (operation != AlterOperation::Delete).then(|| value.into()),
+        });
+        let resource = AlterConfigsResource {
+            resource_type: kind as i8,
+            resource_name: name.into(),
+            configs: configs.collect(),
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        match self.ask(node, &request).await.ok_or(ErrorCode::NetworkException)?.responses[0].error_code {
+            0 => Ok(()),
+            code => Err(ErrorCode::from_wire(code)),
+        }
     }
 
     /// Deletes a topic, until it is gone.

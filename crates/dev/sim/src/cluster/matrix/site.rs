@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use ottla_commit_log::disk::CrashImage;
 use ottla_metadata::PartitionRegistration;
+use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use ottla_protocol::Request;
 use ottla_protocol::api::scrub::{ACTION_RUN, ACTION_STATUS, ScrubRequest, ScrubResponse};
 use ottla_rpc::RpcNetwork;
@@ -16,8 +17,8 @@ use crate::cluster::host::{Driven, Host};
 use crate::cluster::layout::{BROKERS, CLIENT_PORT, Layout, Scrub, Workload};
 use crate::cluster::life::lock;
 use crate::cluster::net::Net;
-use crate::cluster::node_log;
 use crate::cluster::world::CLIENTS;
+use crate::probes;
 
 pub const PLAIN: &str = "plain";
 pub const COMPACTED: &str = "compacted";
@@ -62,7 +63,9 @@ impl Site {
             sent_arrives: true,
             replaces_controllers: false,
             scrub: Scrub::Default,
-            workload: Workload::Matrix { has_elr: setting.has_elr },
+            properties: String::new(),
+            features: vec![(ELIGIBLE_LEADER_REPLICAS_VERSION.to_owned(), setting.has_elr.into())],
+            workload: Workload::Matrix,
         };
         let net = Net::new(0, 1);
         let hosts =
@@ -106,7 +109,7 @@ impl Site {
             self.net.deliver(self.now_ms);
             for host in &self.hosts {
                 host.run_until(self.now_ms);
-                node_log::take()
+                probes::take_lines()
                     .iter()
                     .for_each(|line| eprintln!("{} node {}: {line}", self.now_ms, host.id));
             }

@@ -10,13 +10,18 @@ use ottla_model::{LeaderEpoch, ProducerId};
 use ottla_record::{Batch, BatchHeader, Batches};
 
 use super::counts::{Counts, Event};
-use super::history::{Commit, History, Mirror, Progress, Record, primary};
+use super::history::{Commit, History, Mirror, Progress, primary};
 use super::offsets::check_resumptions;
 use super::state::{COMPACTED, DATA, DIVERGING_COMPACTED, TRIMMED};
+use crate::cluster::allowances::Allowance;
+use crate::cluster::batches::{Fetched, Outcome, read, read_committed};
+use crate::cluster::findings::Findings;
+use crate::cluster::history::{Cause, Content, History as Checker, Loss, Policy};
+use crate::cluster::journal;
 use crate::cluster::layout::{BROKERS, Site};
 use crate::cluster::session::Partition;
-use crate::cluster::transactions::{Outcome, read, read_committed, view};
 use crate::cluster::world::World;
+use crate::cluster::world::view;
 
 /// A replica's log.
 struct Log {
@@ -70,11 +75,11 @@ pub fn unsettled(worlds: [&World; 2], history: &History) -> Option<String> {
 
 pub fn check(worlds: [&World; 2], history: &mut History) -> Result<(), String> {
     check_resumptions(history)?;
-    let mut counts = Counts::default();
+    let (mut counts, mut allowances) = (Counts::default(), journal::Counts::default());
     let mirrored = mirrored(history);
     for partition in DATA.into_iter().chain(history.diverged) {
         let mut of_site = |site: Site| {
-            let checked = check_replicas(worlds[site as usize], site, partition, history, &mut counts);
+            let checked = check_replicas(worlds[site as usize], site, partition, history, &mut allowances);
             checked.map_err(|error| format!("{partition} in the {}: {error}", site.name()))
         };
         let (east, west) = (of_site(Site::East)?, of_site(Site::West)?);
@@ -106,6 +111,7 @@ pub fn check(worlds: [&World; 2], history: &mut History) -> Result<(), String> {
         counts.count(Event::EqualBatch, equal);
     }
     history.counts.add(&counts);
+    history.allowances = allowances;
     Ok(())
 }
 
@@ -115,22 +121,22 @@ fn check_replicas(
     site: Site,
     partition: Partition,
     history: &History,
-    counts: &mut Counts,
+    allowances: &mut journal::Counts<Allowance>,
 ) -> Result<Log, String> {
     let mut logs = Vec::new();
     for host in 1..=BROKERS {
         let checked = read_log(world, host, partition, history).and_then(|log| {
             // The script has its own checks, and this topic loses records.
             let found = if Some(partition) == history.diverged {
-                Counts::default()
+                Findings::default()
             } else {
-                check_log(&log, site, partition, history)?
+                check_log(&log, (site, host), partition, history)?
             };
             Ok((log, found))
         });
         let (log, found) = checked.map_err(|error| format!("on host {host}, {error}"))?;
         if host == 1 {
-            counts.add(&found);
+            allowances.add(&found.allowances);
         }
         logs.push(log);
     }
@@ -187,67 +193,77 @@ fn copied_end(log: &Log, partition: Partition, history: &History, term: usize) -
     offsets.map(|offset| offset + 1).fold(history.terms[term].progress(partition).high_watermark, i64::max)
 }
 
-/// Checks a log against the history, and counts the records that it lacks for a valid reason.
-fn check_log(log: &Log, site: Site, partition: Partition, history: &History) -> Result<Counts, String> {
-    let (mut counts, last_term) = (Counts::default(), history.last_term(site));
-    let trimmed_offset = |term: usize| match partition {
-        TRIMMED => history.terms[term..=last_term].iter().map(|it| it.trimmed_offset).max().unwrap_or(0),
-        _ => 0,
+/// Checks a replica against the common history, in which each switch is a cause for missing records.
+fn check_log(
+    log: &Log,
+    (site, host): (Site, i32),
+    partition: Partition,
+    history: &History,
+) -> Result<Findings, String> {
+    let (mut checker, last_term) = (Checker::default(), history.last_term(site));
+    checker.causes.policies.insert(COMPACTED.topic, Policy { is_compacted: true, ..Policy::default() });
+    // The checker numbers the records by term, and gives each a transaction of its own.
+    let (mut numbers, mut losses) = (BTreeMap::new(), Vec::new());
+    for (index, term) in history.terms[..=last_term].iter().enumerate() {
+        let is_failed_over = term.mirror == Mirror::Forced && index < last_term;
+        let records = history
+            .records
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| (it.partition, it.term) == (partition, index));
+        for (number, record) in records {
+            let transaction = checker.begin(0, 0, false);
+            let content = Content {
+                partition,
+                key: record.key.into(),
+                is_tombstone: false,
+                timestamp: 0,
+                transaction: Some(transaction),
+            };
+            numbers.insert(number, checker.add(content));
+            let may_be_aborted =
+                is_failed_over && record.offset >= Some(term.progress(partition).last_stable_offset);
+            if record.commit != Commit::NotRequested {
+                checker.request_commit(transaction);
+            }
+            if record.commit == Commit::Acknowledged && record.offset.is_some() && !may_be_aborted {
+                checker.prove(transaction, Outcome::Committed, format_args!("its commit was acknowledged"));
+            }
+        }
+        let loss = |offsets, cause| Loss { partition, offsets, records_before: checker.next_number(), cause };
+        losses.extend((partition == TRIMMED).then(|| loss(0..term.trimmed_offset, Cause::Deletion)));
+        losses.extend(
+            is_failed_over
+                .then(|| loss(copied_end(log, partition, history, index)..i64::MAX, Cause::Failover)),
+        );
+    }
+    let renumber = |(number, &(offset, is_visible)): (&usize, &(i64, bool))| {
+        let record = *numbers
+            .get(number)
+            .ok_or_else(|| format!("record {number} was never written to this cluster"))?;
+        let outcome = if is_visible { Outcome::Committed } else { Outcome::Aborted };
+        Ok(Fetched { offset, record, timestamp: 0, outcome })
     };
-    if log.start > trimmed_offset(0) {
-        return Err(format!("the log starts at offset {}, which no request has deleted", log.start));
-    }
-    let copied_ends: Vec<i64> =
-        (0..=last_term).map(|term| copied_end(log, partition, history, term)).collect();
-    for (number, record) in history.records.iter().enumerate().filter(|(_, it)| it.partition == partition) {
-        let found = log.records.get(&number).copied();
-        let violation =
-            |what: &str| Err(format!("record {number} {what}: it is {record:?}, and the log has {found:?}"));
-        if found.is_some() && record.term > last_term {
-            return violation("was never written to this cluster");
-        } else if found.is_some_and(|(_, is_visible)| is_visible) && record.commit == Commit::NotRequested {
-            return violation("is visible without a commit");
+    let mut fetched = log.records.iter().map(renumber).collect::<Result<Vec<_>, String>>()?;
+    fetched.sort_unstable_by_key(|it| it.offset);
+    // A failover excuses no wrong outcome, so these come first.
+    checker.check_outcomes(host, partition, &fetched);
+    checker.causes.losses = losses;
+    let mut acknowledged = Vec::from_iter(
+        numbers.iter().filter_map(|(own, number)| Some((*number, history.records[*own].offset?))),
+    );
+    acknowledged.sort_unstable();
+    acknowledged.into_iter().for_each(|(number, offset)| checker.locate(number, partition, offset));
+    checker.check_records(host, partition, 0..i64::MAX, &fetched);
+    let trimmed_offset =
+        history.terms[..=last_term].iter().map(|it| it.trimmed_offset).max().filter(|_| partition == TRIMMED);
+    match checker.findings.journal.violation.take() {
+        Some(violation) => Err(violation),
+        None if log.start > trimmed_offset.unwrap_or(0) => {
+            Err(format!("the log starts at offset {}, which no request has deleted", log.start))
         }
-        let Some(offset) = record.offset.filter(|_| record.term <= last_term) else { continue };
-        let term = &history.terms[record.term];
-        let is_failed_over = term.mirror == Mirror::Forced && record.term < last_term;
-        let may_be_aborted = is_failed_over && offset >= term.progress(partition).last_stable_offset;
-        match found {
-            Some((at, _)) if at != offset => return violation("has another offset"),
-            Some((_, false)) if record.commit == Commit::Acknowledged => match may_be_aborted {
-                true => counts.count(Event::RecordAbortedByFailover, 1),
-                false => return violation("is aborted after its commit"),
-            },
-            Some(_) => {}
-            None if offset < trimmed_offset(record.term) => {}
-            None if is_failed_over && offset >= copied_ends[record.term] => {
-                counts.count(Event::RecordLeftBehind, 1)
-            }
-            None if partition == COMPACTED
-                && (record.commit != Commit::Acknowledged
-                    || may_be_aborted
-                    || is_replaced(log, number, history, is_failed_over)) =>
-            {
-                counts.count(Event::CompactedRecord, 1);
-            }
-            None => return violation("is lost"),
-        }
+        None => Ok(checker.findings),
     }
-    Ok(counts)
-}
-
-/// Returns whether the cleaner may have removed a record because of a later one with its key. The source's cleaner also
-/// saw the records that a failover left behind.
-fn is_replaced(log: &Log, number: usize, history: &History, is_failed_over: bool) -> bool {
-    let record = &history.records[number];
-    let has_same_key = |other: &Record| other.partition == record.partition && other.key == record.key;
-    history.records.iter().enumerate().filter(|(_, other)| has_same_key(other)).any(|(number, other)| {
-        let is_later = |offset: i64| Some(offset) > record.offset;
-        let may_be_left_behind =
-            is_failed_over && other.term == record.term && other.commit != Commit::NotRequested;
-        log.records.get(&number).is_some_and(|(offset, is_visible)| *is_visible && is_later(*offset))
-            || may_be_left_behind && other.offset.is_none_or(is_later)
-    })
 }
 
 /// Returns the batches that have an offset in a range.

@@ -16,8 +16,8 @@ use super::offsets::resume;
 use super::positions::Group;
 use super::requests::{NO_MEMBER, Offsets, commit_offsets, fetch, fetch_offsets};
 use super::state::{Actor, DATA, TOPICS, named};
+use crate::cluster::batches::read_committed;
 use crate::cluster::session::{Partition, group_coordinator};
-use crate::cluster::transactions::read_committed;
 
 const BETWEEN_MS_MAX: i64 = 600;
 const REWIND_OFFSETS_MAX: i64 = 30;

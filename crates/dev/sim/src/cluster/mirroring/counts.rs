@@ -1,10 +1,10 @@
 //! Counts of what a run has exercised.
 
-use crate::cluster::journal::{self, Counted};
+use crate::cluster::journal;
 
 pub type Counts = journal::Counts<Event>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Event {
     PlannedStop,
     Failover,
@@ -37,40 +37,5 @@ pub enum Event {
     RejectedWrite,
     /// A batch that was equal in both clusters.
     EqualBatch,
-    /// An acknowledged record that a failover left at the source.
-    RecordLeftBehind,
-    /// A record that was committed at the source, and aborted by a failover.
-    RecordAbortedByFailover,
-    CompactedRecord,
     Crash,
-}
-
-impl Counted for Event {
-    fn plural(self) -> &'static str {
-        match self {
-            Self::PlannedStop => "planned stops",
-            Self::Failover => "failovers",
-            Self::Reversal => "reversals",
-            Self::Pause => "pauses",
-            Self::Divergence => "divergences",
-            Self::CompactedDivergence => "divergences in compacted topics",
-            Self::Round => "rounds",
-            Self::AbandonedRound => "abandoned rounds",
-            Self::PartialStop => "partial stops",
-            Self::DelayedStop => "delays of planned stops",
-            Self::CoordinatorOutage => "coordinator outages",
-            Self::Preview => "previewed partitions",
-            Self::Rewind => "rewinds",
-            Self::EarlyCommit => "commits before a switch",
-            Self::SwitchedOffset => "switched offsets",
-            Self::OffsetAtLogStart => "offsets at a log start",
-            Self::Commit => "commits",
-            Self::RejectedWrite => "rejected writes",
-            Self::EqualBatch => "equal batches",
-            Self::RecordLeftBehind => "records left behind",
-            Self::RecordAbortedByFailover => "records aborted by a failover",
-            Self::CompactedRecord => "compacted records",
-            Self::Crash => "crashes",
-        }
-    }
 }

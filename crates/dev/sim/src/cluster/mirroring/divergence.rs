@@ -16,6 +16,7 @@ use super::link::{Link, Status};
 use super::producer::Producer;
 use super::requests::{self, NO_MEMBER, commit_offsets};
 use super::state::{Actor, DIVERGING, DIVERGING_COMPACTED, named};
+use crate::cluster::batches::latest_by_key;
 use crate::cluster::layout::{BROKERS, CLIENT_PORT};
 use crate::cluster::session::Partition;
 use crate::planted_bug::PlantedBug;
@@ -101,6 +102,11 @@ impl Script<'_> {
         self.source.find_leader(partition).await;
         self.link.start(&[partition.topic]).await;
         self.produce(COMMON_RECORDS).await;
+        if partition == DIVERGING_COMPACTED {
+            // A key comes twice, as after a retry.
+            self.key -= 1;
+            self.produce(1).await;
+        }
         self.link.wait(&[partition], "has not started", Status::is_copying).await;
         let stale = self.source.session.leader(partition).node % BROKERS + 1;
         self.source.session.state().paused = vec![stale];
@@ -228,15 +234,22 @@ impl Script<'_> {
         let status = self.link.wait(&[partition], "has not failed", has_decided).await.remove(0).leader;
         if !status.is_failed {
             self.link.actor.fail(format!("the diverged {partition} is MIRRORING after {cause}: {status:?}"));
-        } else if status.error.is_none()
-            || status.log_end_offset != end
-            || fetch(&mut self.link.actor, partition).await != self.copied
-        {
+        } else if status.error.is_none() || status.log_end_offset != end || !self.is_unchanged().await {
             self.link
                 .actor
                 .fail(format!("the failed {partition} has changed, or gives no reason: {status:?}"));
         }
         status.leader_epoch
+    }
+
+    /// Returns whether the mirror still has what it had copied. Its cleaner may remove the earlier records of a key.
+    async fn is_unchanged(&mut self) -> bool {
+        let (end, log) = fetch(&mut self.link.actor, self.partition).await;
+        end == self.copied.0
+            && match self.partition {
+                DIVERGING => log == self.copied.1,
+                _ => latest_by_key(log) == latest_by_key(self.copied.1.clone()),
+            }
     }
 
     /// Has the partition aligned, and checks that its group continues no later than the first new record.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::counts::Counts;
 use super::positions::Positions;
+use crate::cluster::allowances::Allowance;
+use crate::cluster::journal;
 use crate::cluster::layout::Site;
 use crate::cluster::session::Partition;
 
@@ -20,6 +22,7 @@ pub struct History {
     pub step: String,
     pub is_finished: bool,
     pub counts: Counts,
+    pub allowances: journal::Counts<Allowance>,
 }
 
 #[derive(Debug)]

@@ -6,9 +6,10 @@
 use ottla_record::Batches;
 
 use super::state::{COMPACTED, SiteState};
+use crate::cluster::batches::read;
 use crate::cluster::layout::BROKERS;
-use crate::cluster::transactions::{read, view};
 use crate::cluster::world::World;
+use crate::cluster::world::view;
 
 /// Checks the leaders in `mirror`, whose state is `state`.
 pub fn check(mirror: &World, source: &World, state: &mut SiteState) -> Result<(), String> {

@@ -61,8 +61,11 @@ impl SiteState {
         for id in &self.paused {
             world.hosts[*id as usize - 1].paused_until = world.now_ms + 2;
         }
+        // Their scripts elect a leader uncleanly in the east, and align the west.
+        let diverging = [DIVERGING, DIVERGING_COMPACTED];
+        diverging.iter().for_each(|it| _ = world.invariants.allow_shorter(it.topic, it.index));
         if self.is_aligned {
-            world.invariants = None;
+            DATA.iter().for_each(|it| _ = world.invariants.allow_shorter(it.topic, it.index));
         }
     }
 }

@@ -1,0 +1,128 @@
+//! The faults that take whole files from a host that is down: power failures, and an operator's changes to its disks.
+
+use std::collections::BTreeMap;
+
+use ottla_commit_log::disk::CrashImage;
+use ottla_tier::METADATA_TOPIC;
+
+use super::copies::Copy;
+use super::harms::{Harm, Mark};
+use super::plan::Part;
+use super::state::Combined;
+use crate::cluster::allowances::KnownFault;
+use crate::cluster::history::Cause;
+use crate::cluster::host::Host;
+use crate::cluster::session::Partition;
+use crate::cluster::world::World;
+
+/// What happens to the disk of a host that is down.
+#[derive(Clone, Copy, Debug)]
+pub enum Change {
+    /// The machine boots again, with what this image keeps of the unsynced writes.
+    PowerFailure(CrashImage),
+    Remount(CrashImage),
+    /// The log directory with this index is replaced by an empty one, or else all are.
+    Replace(Option<usize>),
+    GiveUp(usize),
+    RemoveReplica(Partition),
+}
+
+/// Applies a change to hosts that are down, and records what that has taken from the replicas.
+pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]) {
+    if let Some(image) = &state.image {
+        state.harms.expire(world, image);
+    }
+    for &(id, change) in changes {
+        world.note(format!("the disk of host {id}: {change:?}"));
+        let host = &mut world.hosts[id as usize - 1];
+        let before = Copy::all(host, |_| true);
+        apply(host, change);
+        let after = Copy::all(host, |_| true);
+        let cause = match change {
+            Change::PowerFailure(_) | Change::Remount(_) => Cause::PowerFailure,
+            _ => Cause::LostDisk,
+        };
+        state.doubtful.insert(id);
+        state.kept_files.retain(|(of, _), _| *of != id);
+        record(host, state, cause, before, &after);
+    }
+    for partition in state.all_partitions() {
+        state.reassess(world, partition);
+    }
+    if state.history.causes.loss_in(&[METADATA_TOPIC]).is_some_and(|loss| loss.cause == Cause::PowerFailure) {
+        state.history.suspect(Partition::new(METADATA_TOPIC, 0), KnownFault::TierMetadataIsUnsynced);
+    }
+}
+
+fn apply(host: &mut Host, change: Change) {
+    let dirs = host.log_dirs().to_vec();
+    match change {
+        Change::PowerFailure(image) => host.disk = host.disk.crash(image),
+        Change::Remount(image) => host.disk = host.disk.remount(image),
+        Change::Replace(None) => host.replace_dirs(&dirs),
+        Change::Replace(Some(index)) => host.replace_dirs(&dirs[index % dirs.len()..][..1]),
+        // A controller would lose its metadata log, and a broker would have to format another directory for it.
+        Change::GiveUp(index) if dirs.len() > 1 && dirs[index] != host.metadata_dir() => {
+            host.give_up_dir(&dirs[index])
+        }
+        Change::GiveUp(_) => {}
+        Change::RemoveReplica(partition) => {
+            Copy::of(host, partition).into_iter().for_each(|it| host.remove_dir(&it.dir))
+        }
+    }
+}
+
+fn record(
+    host: &mut Host,
+    state: &mut Combined,
+    cause: Cause,
+    before: BTreeMap<Partition, Copy>,
+    after: &BTreeMap<Partition, Copy>,
+) {
+    for (partition, before) in before {
+        let after = after.get(&partition);
+        let lost_from = match after.filter(|after| after.is_future == before.is_future) {
+            None => 0,
+            Some(_) if cause == Cause::LostDisk => continue,
+            Some(after) => {
+                let Some(from) = first_difference(&before, after) else { continue };
+                from
+            }
+        };
+        host.may_find_damage = true;
+        if cause == Cause::PowerFailure
+            && (state.plan.has(Part::NodeFsync) || state.has_feature(partition, Part::Fsync))
+        {
+            continue;
+        } else if cause == Cause::LostDisk && after.is_some() {
+            state.history.suspect(partition, KnownFault::FutureLogIsDeleted);
+        }
+        // The journal may have had more than the segments.
+        let end = before.end().max(state.harms.committed.get(&partition).copied().unwrap_or(0));
+        state.harms.add(Harm {
+            host: host.id,
+            partition,
+            offsets: lost_from..end + 1,
+            cause,
+            epochs: before.epochs(),
+            tiered_end: if state.has_feature(partition, Part::Tier) {
+                before.start().min(end - 1)
+            } else {
+                0
+            },
+            mark: Mark::End { has_started: false },
+        });
+    }
+}
+
+/// Returns the first offset that a power failure has taken, or behind bytes that it has changed. Recovery ends there,
+/// also if those bytes are the return of a tail whose truncation was not synced.
+fn first_difference(before: &Copy, after: &Copy) -> Option<i64> {
+    let changed = before.segments.iter().find_map(|old| {
+        let new = after.segments.iter().find(|it| it.path == old.path).map_or(&[][..], |it| &it.bytes);
+        let common = old.bytes.iter().zip(new).take_while(|(old, new)| old == new).count() as u64;
+        let intact = old.batches.iter().take_while(|batch| batch.positions.end <= common).last();
+        (old.bytes != new).then(|| intact.map_or(old.base_offset, |batch| batch.offsets.end))
+    });
+    changed.into_iter().chain(Some(after.end()).filter(|end| *end < before.end())).min()
+}
