@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_balancer::{Action, ReplicaList, Snapshot, ThrottledReplicas};
+use ottla_balancer::{Action, Snapshot};
 use ottla_client::admin::{ConfigResourceType, ElectionType, PartitionResults, ReplicationFactorChange};
 use ottla_client::{Admin, Error, Result};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
@@ -64,7 +64,7 @@ impl Sender<'_> {
     async fn send(self, actions: &[&Action]) -> Vec<Outcome> {
         match actions.first() {
             None => Vec::new(),
-            Some(Action::SetThrottledReplicas { .. }) => {
+            Some(Action::List(_) | Action::Unlist(_)) => {
                 let resources = actions.iter().filter_map(|action| throttle_lists(action)).collect();
                 let results = requests::alter(self.admin, self.witness, resources, self.timeout).await;
                 results.into_iter().map(Outcome::from).collect()
@@ -191,10 +191,12 @@ fn change(action: &Action, now: &Snapshot) -> Option<(TopicPartition, Option<Vec
 }
 
 fn throttle_lists(action: &Action) -> Option<AlterConfigsResource> {
-    let Action::SetThrottledReplicas { topic, leaders, followers, .. } = action else { return None };
-    let change = |(name, list): (&'static str, &ReplicaList)| {
-        (name, if list.is_empty() { Operation::Delete } else { Operation::Set }, list.to_string())
+    let (edit, operation) = match action {
+        Action::List(edit) => (edit, Operation::Append),
+        Action::Unlist(edit) if edit.is_whole => (edit, Operation::Delete),
+        Action::Unlist(edit) => (edit, Operation::Subtract),
+        _ => return None,
     };
-    let changes = ThrottledReplicas::NAMES.into_iter().zip([leaders, followers]).map(change);
-    Some(requests::changes(ConfigResourceType::Topic, topic, changes))
+    let changes = edit.configs().map(|(name, list)| (name, operation, list.to_string()));
+    Some(requests::changes(ConfigResourceType::Topic, &edit.topic, changes))
 }

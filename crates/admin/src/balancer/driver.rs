@@ -204,9 +204,10 @@ fn lags(snapshot: &Snapshot, done: &[Action], moves: &[MoveProgress]) -> bool {
         Action::RemoveRates { broker, rates: removed } => {
             rates(broker).is_some_and(|known| removed.iter().any(|rate| known.contains_key(rate)))
         }
-        Action::SetThrottledReplicas { topic_id, leaders, followers, .. } => {
-            let known = snapshot.topics.get(topic_id).and_then(|topic| topic.throttled.as_ref());
-            known.is_some_and(|known| known.leaders != *leaders || known.followers != *followers)
+        Action::List(edit) | Action::Unlist(edit) => {
+            let known = snapshot.topics.get(&edit.topic_id).and_then(|topic| topic.throttled.as_ref());
+            let is_wanted = matches!(action, Action::List(_));
+            known.is_some_and(|known| edit.found_in(known).any(|is_found| is_found != is_wanted))
         }
         Action::Reassign(it) => {
             let known = snapshot.partition((it.topic_id, it.partition.partition));
@@ -269,8 +270,8 @@ fn purpose(action: &Action) -> String {
     match action {
         Action::SetRates { broker, .. } => format!("set the throttle of broker {broker}"),
         Action::RemoveRates { broker, .. } => format!("remove the throttle of broker {broker}"),
-        Action::SetThrottledReplicas { topic, .. } => {
-            format!("change the throttled replicas of topic {topic}")
+        Action::List(edit) | Action::Unlist(edit) => {
+            format!("change the throttled replicas of topic {}", edit.topic)
         }
         Action::Reassign(_) => format!("move {partition}"),
         Action::Cancel { .. } => format!("cancel the move of {partition}"),

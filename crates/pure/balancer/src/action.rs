@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_model::{NodeId, TopicPartition, Uuid};
 
 use crate::plan::Move;
-use crate::snapshot::{Rate, Rates, ReplicaList};
+use crate::snapshot::{Rate, Rates, ReplicaList, ThrottledReplicas};
 
 /// One change to the cluster.
 ///
@@ -28,22 +28,10 @@ pub enum Action {
         /// The configs.
         rates: Vec<Rate>,
     },
-    /// Replaces both throttle lists of a topic in one request. The values include the entries of other tools. An
-    /// empty list deletes its config.
-    SetThrottledReplicas {
-        /// The topic's id.
-        topic_id: Uuid,
-        /// The topic's name.
-        topic: Arc<str>,
-        /// The new `leader.replication.throttled.replicas`.
-        leaders: ReplicaList,
-        /// The new `follower.replication.throttled.replicas`.
-        followers: ReplicaList,
-        /// The brokers whose entries this removes. They keep their rates if the request fails.
-        released: Vec<NodeId>,
-        /// The brokers whose entries this adds. They need their rates first.
-        claimed: Vec<NodeId>,
-    },
+    /// Subtracts entries from the throttle lists of a topic. Their brokers keep their rates if the request fails.
+    Unlist(ListEdit),
+    /// Appends entries to the throttle lists of a topic. Their brokers need their rates first.
+    List(ListEdit),
     /// Reassigns a partition to the move's `target`, which may only reorder its replicas.
     ///
     /// The caller lists the reassignments again just before, and skips a partition that has one. Where the controller
@@ -98,20 +86,52 @@ impl Action {
     /// Returns whether this action must be skipped after an earlier action of its round failed or was skipped.
     pub fn depends_on(&self, failed: &Self) -> bool {
         match (self, failed) {
-            (Self::SetThrottledReplicas { claimed, .. }, Self::SetRates { broker, .. }) => {
-                claimed.contains(broker)
-            }
+            (Self::List(edit), Self::SetRates { broker, .. }) => edit.names(*broker),
+            (Self::List(edit), Self::Unlist(failed)) => edit.topic_id == failed.topic_id,
             (Self::Reassign(it), Self::SetRates { broker, .. }) => {
                 it.copies() && (it.replicas.contains(broker) || it.target.contains(broker))
             }
-            (Self::Reassign(it), Self::SetThrottledReplicas { topic_id, .. }) => {
-                it.copies() && it.topic_id == *topic_id
+            (Self::Reassign(it), Self::List(edit) | Self::Unlist(edit)) => {
+                it.copies() && it.topic_id == edit.topic_id
             }
             (Self::MoveToDir { broker, .. }, Self::SetRates { broker: failed, .. }) => broker == failed,
-            (Self::RemoveRates { broker, .. }, Self::SetThrottledReplicas { released, .. }) => {
-                released.contains(broker)
-            }
+            (Self::RemoveRates { broker, .. }, Self::Unlist(edit)) => edit.names(*broker),
             _ => false,
         }
+    }
+}
+
+/// The entries that one request adds to a topic's throttle lists, or takes out of them.
+///
+/// The request never replaces a list, because it may arrive after another instance or tool has changed other entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListEdit {
+    /// The topic's id.
+    pub topic_id: Uuid,
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The entries for each list. A list without any stays as it is.
+    pub entries: ThrottledReplicas,
+    /// Whether the snapshot shows no other entries. A removal then deletes the configs, which a subtraction would
+    /// leave with empty values.
+    pub is_whole: bool,
+}
+
+impl ListEdit {
+    /// Returns the name and the entries of each config that changes.
+    pub fn configs(&self) -> impl Iterator<Item = (&'static str, &ReplicaList)> {
+        let lists =
+            ThrottledReplicas::NAMES.into_iter().zip([&self.entries.leaders, &self.entries.followers]);
+        lists.filter(|(_, list)| !list.is_empty())
+    }
+
+    /// Returns for each entry whether these lists have it.
+    pub fn found_in<'a>(&'a self, lists: &'a ThrottledReplicas) -> impl Iterator<Item = bool> {
+        let sides = [(&self.entries.leaders, &lists.leaders), (&self.entries.followers, &lists.followers)];
+        sides.into_iter().flat_map(|(edit, list)| edit.entries.iter().map(|it| list.entries.contains(it)))
+    }
+
+    fn names(&self, broker: NodeId) -> bool {
+        self.configs().any(|(_, list)| list.entries.iter().any(|entry| entry.1 == broker))
     }
 }

@@ -20,7 +20,7 @@ mod stranded;
 mod throttles;
 mod words;
 
-pub use action::Action;
+pub use action::{Action, ListEdit};
 pub use balancer::{Balancer, Round, is_idle, status};
 pub use config::{BalancerConfig, ConfigError, Mode};
 pub use history::History;

@@ -173,7 +173,7 @@ impl Rate {
 pub type Rates = BTreeMap<Rate, u64>;
 
 /// The two throttle lists of a topic.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ThrottledReplicas {
     /// The replicas whose sending is throttled.
     pub leaders: ReplicaList,
@@ -188,7 +188,7 @@ impl ThrottledReplicas {
 }
 
 /// The value of a throttle list. It is displayed as the config's value.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaList {
     /// Whether the list is `*`.
     pub is_wildcard: bool,

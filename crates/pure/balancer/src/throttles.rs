@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::{Monotonic, NodeId, Uuid};
 
-use crate::action::Action;
+use crate::action::{Action, ListEdit};
 use crate::snapshot::{Partition, PartitionId, Rate, Rates, ReplicaList, Snapshot, ThrottledReplicas, Topic};
 
 /// How long marks that this instance did not set must be unused before it removes them. Another instance may be about
@@ -305,6 +305,11 @@ impl Throttles {
             let is_moving = snapshot.partition(*id).is_some_and(Partition::is_reassigning);
             if demand.starting.0.contains(id) || !(is_moving || demand.own.contains_key(id)) {
                 let visible = shown(lists, id.1);
+                if claim.released.is_none() {
+                    // An overlapping instance may have listed a move from the same source. Half of its entries would
+                    // look like another tool's.
+                    (0..2).for_each(|side| claim.entries[side].extend(&visible[side] - &claim.kept[side]));
+                }
                 let is_visible = (0..2).any(|side| !claim.entries[side].is_disjoint(&visible[side]));
                 claim.is_gone |= claim.released.is_some() && !is_visible;
                 claim.released.get_or_insert(now);
@@ -341,7 +346,13 @@ impl Throttles {
                 }
             }
         }
-        actions.extend(topics.into_iter().filter_map(|id| list_action(snapshot, id, &removals, &demand.own)));
+        let edits: Vec<_> =
+            topics.into_iter().filter_map(|id| list_edits(snapshot, id, &removals, &demand.own)).collect();
+        let is_needed = |edit: &&ListEdit| edit.configs().next().is_some();
+        actions
+            .extend(edits.iter().map(|[removal, _]| removal).filter(is_needed).cloned().map(Action::Unlist));
+        actions
+            .extend(edits.iter().map(|[_, addition]| addition).filter(is_needed).cloned().map(Action::List));
         is_removing
     }
 
@@ -419,42 +430,33 @@ fn listed_brokers(snapshot: &Snapshot) -> BTreeSet<NodeId> {
     brokers
 }
 
-/// Returns the request that takes `removals` out of a topic's lists and puts `additions` in.
-fn list_action(
+/// Returns the edit that takes `removals` out of a topic's lists, and the one that puts `additions` in.
+fn list_edits(
     snapshot: &Snapshot,
     topic_id: Uuid,
     removals: &BTreeMap<PartitionId, Entries>,
     additions: &BTreeMap<PartitionId, Entries>,
-) -> Option<Action> {
+) -> Option<[ListEdit; 2]> {
     let topic = snapshot.topics.get(&topic_id)?;
-    let mut lists = sides(topic.throttled.as_ref()?).map(Clone::clone);
-    let (mut released, mut claimed) = (BTreeSet::new(), BTreeSet::new());
-    let of_topic = (topic_id, i32::MIN)..=(topic_id, i32::MAX);
-    for (side, list) in lists.iter_mut().enumerate().filter(|(_, list)| !list.is_wildcard) {
-        let entries =
-            |(id, entries): (&PartitionId, &Entries)| entries[side].iter().map(|it| (id.1, *it)).collect();
-        let flat = |all: &BTreeMap<_, _>| {
-            all.range(of_topic.clone()).flat_map::<Vec<_>, _>(entries).collect::<Vec<_>>()
-        };
-        for entry in flat(removals) {
-            list.entries.remove(&entry);
-            released.insert(entry.1);
+    let lists = sides(topic.throttled.as_ref()?);
+    let of_side = |all: &BTreeMap<PartitionId, Entries>, side: usize| -> BTreeSet<(i32, NodeId)> {
+        let of_topic =
+            all.range((topic_id, i32::MIN)..=(topic_id, i32::MAX)).filter(|_| !lists[side].is_wildcard);
+        of_topic.flat_map(|(id, entries)| entries[side].iter().map(|broker| (id.1, *broker))).collect()
+    };
+    let added = [0, 1].map(|side| of_side(additions, side));
+    let removed = [0, 1].map(|side| &of_side(removals, side) - &added[side]);
+    let edit = |entries: [BTreeSet<(i32, NodeId)>; 2]| {
+        let is_whole = (0..2).all(|side| lists[side].entries.is_subset(&entries[side]));
+        let [leaders, followers] = entries.map(|entries| ReplicaList { is_wildcard: false, entries });
+        ListEdit {
+            topic_id,
+            topic: topic.name.clone(),
+            entries: ThrottledReplicas { leaders, followers },
+            is_whole,
         }
-        for entry in flat(additions) {
-            if list.entries.insert(entry) {
-                claimed.insert(entry.1);
-            }
-        }
-    }
-    let [leaders, followers] = lists;
-    (!leaders.is_wildcard || !followers.is_wildcard).then(|| Action::SetThrottledReplicas {
-        topic_id,
-        topic: topic.name.clone(),
-        leaders,
-        followers,
-        released: released.into_iter().collect(),
-        claimed: claimed.into_iter().collect(),
-    })
+    };
+    Some([edit(removed), edit(added)])
 }
 
 fn lists_of(snapshot: &Snapshot, topic: Uuid) -> Option<&ThrottledReplicas> {

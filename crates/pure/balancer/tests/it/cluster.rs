@@ -271,9 +271,17 @@ impl Cluster {
             Action::RemoveRates { broker, rates } => {
                 self.rates(broker.0).retain(|rate, _| !rates.contains(rate))
             }
-            Action::SetThrottledReplicas { topic_id, leaders, followers, .. } => {
-                let lists = ThrottledReplicas { leaders: leaders.clone(), followers: followers.clone() };
-                self.state.topics.get_mut(topic_id).ok_or("unknown topic")?.throttled = Some(lists);
+            Action::List(edit) | Action::Unlist(edit) => {
+                let topic = self.state.topics.get_mut(&edit.topic_id).ok_or("unknown topic")?;
+                let ThrottledReplicas { leaders, followers } = topic.throttled.get_or_insert_default();
+                for (list, edited) in [(leaders, &edit.entries.leaders), (followers, &edit.entries.followers)]
+                {
+                    match action {
+                        Action::List(_) => list.entries.extend(&edited.entries),
+                        _ if edit.is_whole && !edited.is_empty() => *list = Default::default(),
+                        _ => list.entries.retain(|entry| !edited.entries.contains(entry)),
+                    }
+                }
             }
             Action::Reassign(it) => return self.start(it),
             Action::Cancel { topic_id, partition: of, target, .. } => {

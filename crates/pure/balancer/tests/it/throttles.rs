@@ -180,3 +180,45 @@ fn entries_of_two_moves_of_a_partition_do_not_mix_after_a_failed_request() {
     cluster.round(&mut balancer, &config("retiring.brokers=3"));
     assert_eq!(cluster.lists("t"), ["0:1,0:3", "0:2"]);
 }
+
+#[test]
+fn late_request_of_another_instance_neither_restores_nor_removes_the_entries_of_other_partitions() {
+    let (mut cluster, mut first, mut second) =
+        (Cluster::new("aaaaaa"), Balancer::default(), Balancer::default());
+    cluster.add("t", &[1, 2], GIB);
+    cluster.add("t", &[3, 4], GIB);
+    cluster.speed = 0;
+    let (of_first, of_second) = (config("retiring.brokers=1"), config("retiring.brokers=3"));
+    let unaware = second.step(cluster.now, &of_second, &cluster.snapshot()).actions;
+    cluster.round(&mut first, &of_first);
+    cluster.apply_all(&mut second, &unaware);
+    assert_eq!(cluster.lists("t")[0], "0:1,0:2,1:3,1:4");
+
+    // Each removes its own entries, by a snapshot that has those of the other.
+    cluster.speed = GIB;
+    cluster.tick(5000);
+    let snapshot = cluster.snapshot();
+    for (balancer, config) in [(&mut first, &of_first), (&mut second, &of_second)] {
+        let actions = balancer.step(cluster.now, config, &snapshot).actions;
+        cluster.apply_all(balancer, &actions);
+    }
+    assert_eq!(cluster.lists("t"), ["", ""]);
+    cluster.settle(&mut Balancer::default(), &config(""));
+    assert_eq!(cluster.throttles(), [""; 0]);
+}
+
+#[test]
+fn instance_removes_all_entries_of_its_partition_if_another_has_listed_a_move_from_the_same_source() {
+    let (mut cluster, mut first, mut second) =
+        (Cluster::new("aaa"), Balancer::default(), Balancer::default());
+    cluster.add("t", &[1], GIB);
+    cluster.speed = GIB;
+    let late = second.step(cluster.now, &config("retiring.brokers=1,2"), &cluster.snapshot()).actions;
+    cluster.round(&mut first, &config("retiring.brokers=1,3"));
+    cluster.tick(5000);
+    // The first instance ends here, and the second lists a move that is outdated.
+    cluster.apply_all(&mut second, &late[..late.len() - 1]);
+    assert_eq!(cluster.lists("t"), ["0:1", "0:2,0:3"]);
+    cluster.settle(&mut second, &config(""));
+    assert_eq!(cluster.throttles(), [""; 0]);
+}

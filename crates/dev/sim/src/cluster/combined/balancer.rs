@@ -199,14 +199,15 @@ impl Instance {
                     Vec::from_iter(rates.iter().map(|rate| (rate.name(), AlterOperation::Delete, "")));
                 self.client.alter_configs(broker.0, (Broker, &broker.to_string()), &changes).await
             }
-            Action::SetThrottledReplicas { topic, leaders, followers, .. } => {
-                let values = [leaders.to_string(), followers.to_string()];
-                let changes = ThrottledReplicas::NAMES.into_iter().zip(&values).map(|(name, value)| {
-                    let operation =
-                        if value.is_empty() { AlterOperation::Delete } else { AlterOperation::Set };
-                    (name, operation, &**value)
-                });
-                self.client.alter_configs(self.id, (Topic, topic), &Vec::from_iter(changes)).await
+            Action::List(edit) | Action::Unlist(edit) => {
+                let operation = match action {
+                    Action::List(_) => AlterOperation::Append,
+                    _ if edit.is_whole => AlterOperation::Delete,
+                    _ => AlterOperation::Subtract,
+                };
+                let values = Vec::from_iter(edit.configs().map(|(name, list)| (name, list.to_string())));
+                let changes = Vec::from_iter(values.iter().map(|(name, value)| (*name, operation, &**value)));
+                self.client.alter_configs(self.id, (Topic, &edit.topic), &changes).await
             }
             Action::Reassign(it) => {
                 let now = self.assignment().await?;
