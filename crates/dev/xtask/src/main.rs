@@ -2,6 +2,7 @@
 
 mod apache_tests;
 mod bench;
+mod burn_in;
 mod ci;
 mod command;
 mod cross;
@@ -38,6 +39,8 @@ enum Task {
     ApacheTests(apache_tests::Args),
     /// Measure Apache Kafka, Ottla and the machine's limit under the same load (see its --help)
     Bench(bench::Args),
+    /// Run fresh seeds of the simulator on all cores, and report their failures and coverage
+    BurnIn(burn_in::Args),
     /// Inject faults into three nodes under load, and check every acknowledged record
     Faults(faults::Args),
     /// Run the fuzz targets
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(),
         Task::ApacheTests(args) => apache_tests::run(&args),
         Task::Bench(args) => bench::run(&args),
+        Task::BurnIn(args) => burn_in::run(&args),
         Task::Cross(args) => cross::run(&args),
         Task::Dist(args) => dist::run(&args),
         Task::E2e(args) => e2e::run(&args),

@@ -106,11 +106,9 @@ pub const PARTS: &[Part] = &[
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
     }),
     part("planted-bugs", Full(Faults), &[], || {
-        run(&mut cargo("test --workspace --features ottla-sim/planted-bugs --test planted_bugs"))
+        run(&mut cargo("test --profile sim --package ottla-sim --features planted-bugs --test planted_bugs"))
     }),
-    part("damage-matrix", Full(Faults), &[], || {
-        run(&mut cargo("run --release --quiet --package ottla-sim -- --matrix"))
-    }),
+    part("damage-matrix", Full(Faults), &[], sim::run_matrix),
     // The benchmark compiles only on Linux, so `cargo test --workspace` leaves it out.
     part("bench-tests", Full(Packages), &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
     part("portable", Full(Packages), &[], || {
