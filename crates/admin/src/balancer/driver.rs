@@ -204,6 +204,12 @@ fn lags(snapshot: &Snapshot, done: &[Action], moves: &[MoveProgress]) -> bool {
         Action::RemoveRates { broker, rates: removed } => {
             rates(broker).is_some_and(|known| removed.iter().any(|rate| known.contains_key(rate)))
         }
+        // A later request of the round may have added some of the entries again.
+        Action::Unlist(edit)
+            if done.iter().any(|it| matches!(it, Action::List(later) if later.topic_id == edit.topic_id)) =>
+        {
+            false
+        }
         Action::List(edit) | Action::Unlist(edit) => {
             let known = snapshot.topics.get(&edit.topic_id).and_then(|topic| topic.throttled.as_ref());
             let is_wanted = matches!(action, Action::List(_));

@@ -103,7 +103,7 @@ impl Action {
 
 /// The entries that one request adds to a topic's throttle lists, or takes out of them.
 ///
-/// The request never replaces a list, because it may arrive after another instance or tool has changed other entries.
+/// It names only these entries, because it may arrive after another instance or tool has changed others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListEdit {
     /// The topic's id.
@@ -112,7 +112,7 @@ pub struct ListEdit {
     pub topic: Arc<str>,
     /// The entries for each list. A list without any stays as it is.
     pub entries: ThrottledReplicas,
-    /// Whether the snapshot shows no other entries. A removal then deletes the configs, which a subtraction would
+    /// Whether the snapshot shows entries, and only these. A removal then deletes the configs, which a subtraction would
     /// leave with empty values.
     pub is_whole: bool,
 }

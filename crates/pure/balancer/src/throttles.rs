@@ -347,7 +347,7 @@ impl Throttles {
             }
         }
         let edits: Vec<_> =
-            topics.into_iter().filter_map(|id| list_edits(snapshot, id, &removals, &demand.own)).collect();
+            topics.into_iter().filter_map(|id| list_edits(snapshot, id, &removals, demand)).collect();
         let is_needed = |edit: &&ListEdit| edit.configs().next().is_some();
         actions
             .extend(edits.iter().map(|[removal, _]| removal).filter(is_needed).cloned().map(Action::Unlist));
@@ -435,7 +435,7 @@ fn list_edits(
     snapshot: &Snapshot,
     topic_id: Uuid,
     removals: &BTreeMap<PartitionId, Entries>,
-    additions: &BTreeMap<PartitionId, Entries>,
+    demand: &Demand,
 ) -> Option<[ListEdit; 2]> {
     let topic = snapshot.topics.get(&topic_id)?;
     let lists = sides(topic.throttled.as_ref()?);
@@ -444,10 +444,16 @@ fn list_edits(
             all.range((topic_id, i32::MIN)..=(topic_id, i32::MAX)).filter(|_| !lists[side].is_wildcard);
         of_topic.flat_map(|(id, entries)| entries[side].iter().map(|broker| (id.1, *broker))).collect()
     };
-    let added = [0, 1].map(|side| of_side(additions, side));
-    let removed = [0, 1].map(|side| &of_side(removals, side) - &added[side]);
+    let added = [0, 1].map(|side| of_side(&demand.own, side));
+    // A running move must stay throttled. Before a new one, all entries go: the instance may die between the requests.
+    let stays = |side: usize, entry: &(i32, NodeId)| {
+        added[side].contains(entry) && !demand.starting.0.contains(&(topic_id, entry.0))
+    };
+    let removed =
+        [0, 1].map(|side| of_side(removals, side).into_iter().filter(|it| !stays(side, it)).collect());
     let edit = |entries: [BTreeSet<(i32, NodeId)>; 2]| {
-        let is_whole = (0..2).all(|side| lists[side].entries.is_subset(&entries[side]));
+        let is_whole = lists.iter().any(|list| !list.entries.is_empty())
+            && (0..2).all(|side| lists[side].entries.is_subset(&entries[side]));
         let [leaders, followers] = entries.map(|entries| ReplicaList { is_wildcard: false, entries });
         ListEdit {
             topic_id,

@@ -1,5 +1,6 @@
 //! The balancer removes all of its throttles, and none of an operator's.
 
+use ottla_balancer::Action;
 use ottla_balancer::{Balancer, BalancerConfig, Rate, Rates, State, is_idle};
 
 use crate::cluster::{Cluster, GIB, MIB, config, ids};
@@ -221,4 +222,35 @@ fn instance_removes_all_entries_of_its_partition_if_another_has_listed_a_move_fr
     assert_eq!(cluster.lists("t"), ["0:1", "0:2,0:3"]);
     cluster.settle(&mut second, &config(""));
     assert_eq!(cluster.throttles(), [""; 0]);
+}
+
+#[test]
+fn instance_that_dies_between_two_requests_leaves_no_half_of_an_earlier_move() {
+    let mut cluster = Cluster::new("aaaa");
+    cluster.add("t", &[1, 2], GIB);
+    for (retiring, is_last) in [
+        ("retiring.brokers=2,4", (|it| matches!(it, Action::List(_))) as fn(&Action) -> bool),
+        ("retiring.brokers=2,3", |it| matches!(it, Action::Unlist(_))),
+    ] {
+        let mut balancer = Balancer::default();
+        let actions = balancer.step(cluster.now, &config(retiring), &cluster.snapshot()).actions;
+        cluster.apply_all(&mut balancer, &actions[..=actions.iter().position(is_last).unwrap()]);
+    }
+    cluster.settle(&mut Balancer::default(), &config(""));
+    assert_eq!(cluster.throttles(), [""; 0]);
+}
+
+#[test]
+fn lists_that_a_snapshot_shows_as_empty_are_not_deleted() {
+    let (mut cluster, mut balancer) = (Cluster::new("aaaa"), Balancer::default());
+    cluster.add("t", &[1, 2], GIB);
+    cluster.speed = GIB;
+    for _ in 0..3 {
+        cluster.round(&mut balancer, &config("retiring.brokers=2"));
+        cluster.tick(2000);
+    }
+    assert_eq!(cluster.lists("t"), ["", ""]);
+    let actions = balancer.step(cluster.now, &config("retiring.brokers=1,2"), &cluster.snapshot()).actions;
+    assert!(actions.iter().any(|it| matches!(it, Action::List(_))), "{actions:?}");
+    assert!(!actions.iter().any(|it| matches!(it, Action::Unlist(edit) if edit.is_whole)), "{actions:?}");
 }
