@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_model::Offset;
 use ottla_protocol::Records;
 use ottla_protocol::api::fetch::PartitionData;
 use ottla_rpc::NodeAddress;
@@ -192,7 +193,10 @@ impl Fetcher {
         let needing = self.ready.iter().filter(|(_, it)| it.position.needs_range);
         let (turns, routes): (Vec<u64>, Vec<_>) =
             needing.map(|(turn, it)| (*turn, &it.position.route)).unzip();
-        let ends: Vec<_> = turns.iter().map(|turn| self.ready[turn].position.end).collect();
+        // The retries of a partition that has failed must not hold up the others with a confirmation.
+        let positions = turns.iter().map(|turn| &self.ready[turn].position);
+        let ends: Vec<_> =
+            positions.map(|it| if it.led.divergence().is_some() { Offset::NONE } else { it.end }).collect();
         let ranges = self.source.ranges(link, &routes, &ends).await?;
         for (turn, range) in turns.into_iter().zip(ranges) {
             let Some(mut entry) = self.ready.remove(&turn) else { continue };

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use ottla_login::SystemProperties;
 use ottla_metadata::mirrors::MirrorConfigs;
 use ottla_metadata::{ConfigResource, broker_key};
@@ -32,6 +33,7 @@ use ottla_runtime::loops;
 use ottla_transport::BufferPool;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout_at};
 
 use super::led::Problem;
 use crate::broker::context::BrokerContext;
@@ -40,8 +42,8 @@ use crate::security::mirrors;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the other partitions of a fetcher may wait for the confirmation of a leader.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the other brokers may still contradict the one that has confirmed a leader.
+const CONTRADICTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// The default of `fetch.max.bytes`. A response of this size still fits a pooled buffer.
 const FETCH_BYTES_DEFAULT: usize = 15 << 20;
 /// The most of `fetch.max.bytes` that is used, so that the responses in flight fit their memory budget.
@@ -311,38 +313,74 @@ impl Source {
         Ok(ranges)
     }
 
-    /// Checks the leader epochs with the source's other brokers. At least one must respond, if there are any.
+    /// Checks the leader epochs with the source's other brokers. One of them must know the epoch, if there are any.
+    ///
+    /// A deposed leader may list no other broker, so the bootstrap servers are asked too. They can only contradict,
+    /// because one may be the leader under another name.
     async fn confirm_leaders(&self, leader: &Link, routes: &[&Route]) -> Vec<Result<(), Problem>> {
-        let others: Vec<_> =
-            self.known.lock().0.iter().filter(|it| **it != leader.address).cloned().collect();
-        let names: BTreeSet<&str> = routes.iter().map(|route| &*route.name.topic).collect();
-        let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
-        let topics: Vec<_> = names.iter().map(topic).collect();
-        let mut queries = Vec::new();
-        for address in &others {
-            let query = async { self.connect(address).await?.metadata(topics.clone()).await };
-            queries.push(tokio::time::timeout(CONFIRM_TIMEOUT, query));
+        let mut others = self.known.lock().0.clone();
+        others.retain(|it| *it != leader.address);
+        let mut bootstrap = self.login().map(|login| login.bootstrap.clone()).unwrap_or_default();
+        bootstrap.retain(|it| *it != leader.address && !others.contains(it));
+        let mut queries = FuturesUnordered::new();
+        for address in others.iter().chain(&bootstrap) {
+            queries.push(async move { (address, self.leader_epochs(address, routes).await) });
         }
-        let responses: Vec<_> = join_all(queries).await.into_iter().flatten().flatten().collect();
-        let confirm = |route: &&Route| {
-            let topics = responses.iter().flat_map(|response| &response.topics);
-            let topics = topics.filter(|topic| topic.name.as_deref() == Some(&*route.name.topic));
-            let partitions = topics.flat_map(|topic| &topic.partitions);
-            let epochs =
-                partitions.filter(|it| it.partition_index == route.name.partition).map(|it| it.leader_epoch);
-            match epochs.max() {
-                Some(epoch) if route.leader_epoch.is_some() && epoch > route.leader_epoch.0 => Err(
-                    Problem::of(format_args!("the source's leader at {} has been replaced", leader.address)),
-                ),
-                None if !others.is_empty() => Err(Problem::of(format_args!(
-                    "the source's log at {} is shorter than this one, but no other broker of the source confirms \
-                     that it has the leader",
-                    leader.address
-                ))),
-                _ => Ok(()),
-            }
+        let unconfirmed = || {
+            Problem::of(format_args!(
+                "the source's log at {} is shorter than this one, but no other broker of the source confirms that it has \
+                 the leader",
+                leader.address
+            ))
         };
-        routes.iter().map(confirm).collect()
+        let mut verdicts = Vec::from_iter(routes.iter().map(|_| others.is_empty().then_some(Ok(()))));
+        let mut deadline = None;
+        loop {
+            if verdicts.iter().all(Option::is_some) {
+                deadline.get_or_insert_with(|| Instant::now() + CONTRADICTION_TIMEOUT);
+            }
+            let next = match deadline {
+                Some(deadline) => timeout_at(deadline, queries.next()).await.ok().flatten(),
+                None => queries.next().await,
+            };
+            let Some((address, epochs)) = next else { break };
+            for ((verdict, route), epoch) in verdicts.iter_mut().zip(routes).zip(epochs.unwrap_or_default()) {
+                let Some(epoch) = epoch else { continue };
+                let is_reliable = route.leader_epoch.is_some();
+                if is_reliable && epoch > route.leader_epoch {
+                    let replaced =
+                        format_args!("the source's leader at {} has been replaced", leader.address);
+                    *verdict = Some(Err(Problem::of(replaced)));
+                } else if (epoch == route.leader_epoch || !is_reliable) && others.contains(address) {
+                    verdict.get_or_insert(Ok(()));
+                }
+            }
+        }
+        verdicts.into_iter().map(|verdict| verdict.unwrap_or_else(|| Err(unconfirmed()))).collect()
+    }
+
+    /// Returns the leader epoch that a broker knows for each route.
+    async fn leader_epochs(
+        &self,
+        address: &NodeAddress,
+        routes: &[&Route],
+    ) -> Result<Vec<Option<LeaderEpoch>>, Problem> {
+        let names: BTreeSet<&str> = routes.iter().map(|route| &*route.name.topic).collect();
+        let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+        let topics = names.into_iter().map(topic).collect();
+        let response = self.connect(address).await?.metadata(topics).await?;
+        let mut epochs = BTreeMap::new();
+        for topic in &response.topics {
+            let of_partitions = topic
+                .partitions
+                .iter()
+                .map(|it| ((topic.name.as_deref(), it.partition_index), LeaderEpoch(it.leader_epoch)));
+            epochs.extend(of_partitions);
+        }
+        Ok(routes
+            .iter()
+            .map(|route| epochs.get(&(Some(&*route.name.topic), route.name.partition)).copied())
+            .collect())
     }
 
     /// Checks for each route that it is still the current one.
