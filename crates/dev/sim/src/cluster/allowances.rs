@@ -58,6 +58,10 @@ pub enum KnownFault {
     TieredGapStallsFollower,
     /// Local retention relies on records of the tier's metadata that a power failure can take.
     TierMetadataIsUnsynced,
+    /// A replica that has missed the deletion of its tier reports a hole that only an operator can close.
+    DeletedTierLeavesHole,
+    /// Retention takes a log directory offline if a segment file is missing.
+    MissingSegmentFailsDirectory,
     /// The copy of a log directory move is deleted when its source is given up.
     FutureLogIsDeleted,
     /// A broker keeps writing to a segment file that has been replaced.

@@ -78,8 +78,9 @@ pub fn run(plan: &Plan, seconds: u64, planted_bug: Option<PlantedBug>) -> Result
         run.shared.lock().plan = plan.clone();
         run.observe = observer::observe;
         let outcome = run.play(plan, seconds);
-        let history = &mut run.shared.lock().history;
-        outcome.map_err(|violation| history.label(violation))?;
+        let state = &mut **run.shared.lock();
+        outcome.map_err(|violation| state.history.label(state.harms.label_failed_dir(violation)))?;
+        let history = &mut state.history;
         history.findings.allowances.count(Allowance::FailedDisk, run.world.disk_exits);
         let (events, allowances) = (history.findings.events.clone(), history.findings.allowances.clone());
         Ok(Report { trace: run.world.net.trace(), events, allowances })
@@ -185,10 +186,7 @@ impl Run<'_, Combined> {
             // The stored start offset moves only with the next write, so the producers continue until it has passed.
             let ends = groups::audit::share_ends(&self.shared.lock());
             self.wait(|_, state| {
-                state
-                    .deliveries
-                    .start_offset_below(&ends)
-                    .filter(|it| !groups::audit::may_be_stuck(state, it))
+                state.deliveries.start_offset_below(&ends).filter(|_| !groups::audit::may_be_stuck(state))
             })?;
         }
         Ok(())

@@ -94,6 +94,12 @@ impl History {
         true
     }
 
+    /// Returns whether one of these topics may have lost records, so that a wait may not end. A wait that has not ended
+    /// yet is no evidence of the loss, so this requires no report.
+    pub fn may_stall(&mut self, topics: &[&str]) -> bool {
+        self.causes.loss_in(topics).inspect(|_| self.allow(Allowance::LostState)).is_some()
+    }
+
     /// Records that the conditions of a known fault have arisen in a partition.
     pub fn suspect(&mut self, partition: Partition, fault: KnownFault) {
         self.suspects.entry(partition).or_insert(fault);
@@ -249,7 +255,7 @@ impl History {
         let later = self
             .causes
             .losses_of(self.records[number].content.partition)
-            .filter(|it| number < it.records_before);
+            .filter(|it| number < it.records_before && it.cause <= Cause::LostDisk);
         let Some(loss) = later.min_by_key(|it| it.cause).cloned().filter(|_| has_no_tier) else {
             return false;
         };
@@ -322,7 +328,10 @@ impl History {
                 continue;
             }
             let evidence = format!("lost record: offset {offset} of {partition} is missing {evidence}");
-            if !self.is_lost(number, offset, &evidence) && !self.is_forgotten(number, offset, &evidence) {
+            if !self.is_lost(number, offset, &evidence)
+                && !self.is_forgotten(number, offset, &evidence)
+                && !self.may_pass_for_retry(number, &evidence)
+            {
                 return self.fail(evidence);
             }
             self.untrack(number);

@@ -416,6 +416,7 @@ impl Host {
             "is full",
             "Too many open files",
             "log directories have failed",
+            "none of the directories in log.dirs can be used",
         ];
         self.disk_is_broken && errors.iter().any(|error| reason.contains(error))
     }

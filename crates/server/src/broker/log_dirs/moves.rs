@@ -259,6 +259,8 @@ impl LogDirMoves {
                 });
             } else if task.future.is_some() {
                 self.queue.lock().waiting.push_front(task);
+                // The replacement may be waiting for other tasks.
+                loops::pause_if_inline(BEHIND_PAUSE).await;
             } else {
                 self.running.send_modify(|running| running.retain(|known| !Arc::ptr_eq(known, &task.moving)));
             }

@@ -44,9 +44,7 @@ pub fn unsettled_replica(world: &World, state: &mut Combined) -> Option<String> 
             let is_busy = partition.topic.starts_with("__") || !state.data.contains(&partition);
             if committed != end && !is_busy {
                 return Some(obstacle());
-            } else if stable != committed
-                && !state.history.excuses(&[partition.topic, STATE_TOPIC], &obstacle())
-            {
+            } else if stable != committed && !state.history.may_stall(&[partition.topic, STATE_TOPIC]) {
                 return Some(state.history.label_if_outdated(partition, obstacle()));
             }
         }
@@ -209,7 +207,9 @@ pub fn check_silence(state: &Combined) -> Result<(), String> {
 /// Describes a local segment or an object that should be gone, if there is one.
 pub fn garbage(world: &World, state: &mut Combined) -> Option<String> {
     let keys = world.store.keys();
-    if let Some(key) = keys.iter().find(|key| key.starts_with(REPLICATION_PREFIX)) {
+    // A broker deletes nothing in a store that lacks its last segment.
+    let is_incomplete = state.history.causes.losses.iter().any(|loss| loss.cause == Cause::LostObject);
+    if let Some(key) = keys.iter().find(|key| key.starts_with(REPLICATION_PREFIX) && !is_incomplete) {
         return Some(format!("the store still has the object {key}"));
     }
     // No broker may delete objects of which it has lost the record, and an open transaction stays local.

@@ -20,6 +20,7 @@ use ottla_model::TopicPartition;
 use super::configs::POWER_FAILURES;
 use super::copies::{Copy, SegmentFile};
 use super::harms::{Harm, Mark};
+use super::plan::Part;
 use super::state::Combined;
 use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
@@ -29,6 +30,15 @@ use crate::cluster::session::Partition;
 use crate::cluster::world::World;
 use crate::random::Random;
 
+/// After these, as after a power failure, a broker takes damage to unsynced batches for a torn write.
+const DISK_FAILURES: [Part; 6] = [
+    Part::FailedWrite,
+    Part::FailedSync,
+    Part::FullDisk,
+    Part::NoInodes,
+    Part::NoDescriptors,
+    Part::FailedDir,
+];
 const SECTOR_BYTES: u64 = 512;
 /// The base offset, the length, the leader epoch and the format, which the checksum does not cover.
 const UNCHECKED_BYTES: u64 = 17;
@@ -99,7 +109,8 @@ fn damage(
         Kind::Index,
         Kind::Index,
     ]);
-    let may_be_unsynced = kind == Kind::Flip && !state.plan.has_any(&POWER_FAILURES);
+    let may_be_unsynced =
+        kind == Kind::Flip && !state.plan.has_any(&POWER_FAILURES) && !state.plan.has_any(&DISK_FAILURES);
     let limit = if may_be_unsynced { committed } else { committed.min(synced) };
     let stored = Vec::from_iter(copy.batches().filter(|batch| batch.offsets.end <= limit));
     // Recovery, the journal and retries touch the last batches.
@@ -129,7 +140,7 @@ fn damage(
                 .iter()
                 .take(random.pick(&[1, 4]))
                 .for_each(|it| _ = remove(&host.disk, &sibling(&segment.path, it)));
-            (offsets, Mark::Segment)
+            (offsets.clone(), Mark::Segment(offsets))
         }
         Kind::UnreadableSector if whole.is_none() => return None,
         _ => damage_batch(&host.disk, segment, (offset, limit), (kind, is_compacted), random)?,

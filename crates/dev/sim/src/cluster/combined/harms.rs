@@ -11,6 +11,7 @@ use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
 
 use super::copies::{Copy, StoredBatch};
+use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::{Cause, History};
 use crate::cluster::host::Host;
@@ -52,8 +53,8 @@ pub struct Harm {
 pub enum Mark {
     /// The file has the `damaged` bytes at this position.
     Bytes { path: PathBuf, position: usize, damaged: Vec<u8>, original: Vec<u8> },
-    /// No batch has the offsets.
-    Segment,
+    /// No batch has these offsets.
+    Segment(Range<i64>),
     /// The replica has not been in sync since. Until its broker has started, it may have batches after a hole.
     End { has_started: bool },
 }
@@ -78,6 +79,23 @@ impl Harms {
             Mark::Bytes { path, .. } => Some((harm, path)),
             _ => None,
         })
+    }
+
+    /// Labels the failure of a log directory while a segment file is missing.
+    pub fn label_failed_dir(&self, violation: String) -> String {
+        let is_its = |harm: &Harm| {
+            let symptoms = [
+                format!("node {} exits: all log directories", harm.host),
+                format!("host {} has an offline", harm.host),
+            ];
+            matches!(harm.mark, Mark::Segment(_))
+                && symptoms.iter().any(|symptom| violation.contains(symptom))
+        };
+        if self.active.iter().any(is_its) {
+            KnownFault::MissingSegmentFailsDirectory.label(&violation)
+        } else {
+            violation
+        }
     }
 
     /// Returns whether a fault other than a power failure has changed any replica of a partition.
@@ -107,8 +125,8 @@ impl Harms {
                     .disk
                     .inspect(path)
                     .is_ok_and(|bytes| bytes.get(*position..).is_some_and(|it| it.starts_with(damaged))),
-                Mark::Segment => Copy::of(host, harm.partition)
-                    .is_some_and(|copy| !copy.batches().any(|batch| overlap(&batch.offsets, &harm.offsets))),
+                Mark::Segment(offsets) => Copy::of(host, harm.partition)
+                    .is_some_and(|copy| !copy.batches().any(|batch| overlap(&batch.offsets, offsets))),
                 Mark::End { has_started } => {
                     let Some(node) = host.node() else { return true };
                     *has_started = true;
@@ -178,7 +196,7 @@ impl Harms {
                 Mark::End { has_started: true } if !has_damage(host, harm.partition) => {}
                 Mark::End { .. } if own.cause == Cause::LostDisk => {}
                 // The replicas of a compacted log differ, so only a whole one is a source.
-                Mark::Bytes { .. } | Mark::Segment if is_compacted => return Vec::new(),
+                Mark::Bytes { .. } | Mark::Segment(_) if is_compacted => return Vec::new(),
                 _ => intact = subtract(intact, &own.offsets),
             }
         }

@@ -21,6 +21,7 @@ use ottla_tier::METADATA_TOPIC;
 
 use super::plan::Part;
 use super::state::{Combined, Session, now};
+use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::Cause;
 use crate::cluster::session::Partition;
@@ -290,7 +291,9 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
             .iter()
             .any(|it| state.history.causes.losses_of(*it).any(|loss| loss.cause == Cause::LostObject))
         {
-            return Err(problem);
+            let has_deleted = named.iter().any(|it| state.history.causes.is_deleted(*it, i64::MAX - 1, 0));
+            let is_known = has_deleted && problem.contains("neither on this broker nor listed");
+            return Err(if is_known { KnownFault::DeletedTierLeavesHole.label(&problem) } else { problem });
         }
         state.named.extend(named);
     }

@@ -28,6 +28,8 @@ use crate::cluster::topics::{DEAD_LETTER_TOPIC, OFFSETS_TOPIC, PARTITIONS, STATE
 use crate::cluster::world::{World, view};
 
 const POLL_MS_MAX: i64 = 400;
+/// How long share groups get to catch up before a loss of records excuses their lag.
+const CATCH_UP_MS: i64 = 15_000;
 const READ_BYTES: i32 = 1 << 20;
 
 /// Records the start offsets of the share groups until the run ends.
@@ -63,8 +65,8 @@ pub fn share_ends(state: &Combined) -> BTreeMap<SharePartition, i64> {
 }
 
 /// Returns whether the loss of records may keep the share groups from reaching the end.
-pub fn may_be_stuck(state: &mut Combined, symptom: &str) -> bool {
-    state.history.excuses(&[&STATE_TOPICS[..], &[STATE_TOPIC]].concat(), symptom)
+pub fn may_be_stuck(state: &mut Combined) -> bool {
+    state.history.may_stall(&[&STATE_TOPICS[..], &[STATE_TOPIC]].concat())
 }
 
 fn share_partitions() -> impl Iterator<Item = SharePartition> {
@@ -93,12 +95,13 @@ pub async fn query_groups(mut session: Session) {
 
 /// Waits until the share groups have no lag.
 pub async fn query_share_groups(mut session: Session) {
+    let excusable_at = now() + CATCH_UP_MS;
     for group in QUEUES {
         loop {
             let lags = describe_share_offsets(&mut session, group).await;
             let obstacle = format!("the lags of {group} in {TOPIC} are {lags:?}");
             if lags.is_ok_and(|lags| lags.iter().all(|lag| *lag == 0))
-                || may_be_stuck(&mut session.state(), &obstacle)
+                || now() > excusable_at && may_be_stuck(&mut session.state())
             {
                 break;
             }

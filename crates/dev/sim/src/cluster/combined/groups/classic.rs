@@ -16,7 +16,7 @@ use ottla_protocol::records::embedded::{
 use ottla_protocol::{Decoder, Encoder, Message, Str};
 
 use super::consumer::{Consumer, Exit, SUBSCRIPTIONS};
-use super::requests::by_topic;
+use super::requests::{Receipt, by_topic};
 use super::{SLOW_REQUEST_TIMEOUT, TOPICS};
 use crate::cluster::combined::configs::TIMEOUT_MS;
 use crate::cluster::findings::Event;
@@ -105,7 +105,7 @@ impl Member {
         let result = consumer.session.send_to_coordinator(consumer.name.group, &request, |response| {
             if response.error_code == ErrorCode::MemberIdRequired.code() { 0 } else { response.error_code }
         });
-        let (joined, _) = result.await?;
+        let (joined, receipt) = result.await?;
         consumer.id = joined.member_id.clone();
         if joined.error_code != 0 {
             return Ok(());
@@ -116,10 +116,10 @@ impl Member {
         if self.had_leader.replace(has_leader) == Some(!has_leader) {
             consumer.session.count(if has_leader { Event::Downgrade } else { Event::Upgrade });
         }
-        self.sync(&joined).await
+        self.sync(&joined, receipt.sent_at).await
     }
 
-    async fn sync(&mut self, joined: &JoinGroupResponse) -> Result<(), ErrorCode> {
+    async fn sync(&mut self, joined: &JoinGroupResponse, joined_at: i64) -> Result<(), ErrorCode> {
         let (assignments, is_complete) = assign(joined, &self.existing_partitions());
         let consumer = &mut self.consumer;
         let request = SyncGroupRequest {
@@ -136,7 +136,8 @@ impl Member {
         let assignment: ConsumerProtocolAssignment = decode(&synced.assignment);
         let topics = assignment.assigned_partitions.iter();
         let assigned = topics.flat_map(|topic| partitions(&topic.topic, &topic.partitions)).collect();
-        let revoked = consumer.assign(&assigned, receipt);
+        // In a stable group, SyncGroup does not restart the session timer.
+        let revoked = consumer.assign(&assigned, Receipt { renewed_at: joined_at, ..receipt });
         // A leader that has replaced a static member does not know whether the assignment is complete.
         self.must_join = !revoked.is_empty() || !is_complete || joined.skip_assignment;
         if self.must_join && consumer.session.misbehaves(300) {

@@ -106,7 +106,7 @@ impl Consumer {
         let revoked: Vec<_> = self.held.keys().copied().filter(|it| !assigned.contains(it)).collect();
         // The rebalance timeout runs until the member has revoked its partitions.
         if receipt.is_current && revoked.is_empty() {
-            self.lease_until = receipt.sent_at + i64::from(TIMEOUT_MS);
+            self.lease_until = receipt.renewed_at + i64::from(TIMEOUT_MS);
         }
         let is_first = !std::mem::replace(&mut self.has_assignment, true);
         let state = &mut **self.session.shared.lock();

@@ -15,6 +15,8 @@ use crate::cluster::session::{self, Partition, group_coordinator};
 #[derive(Clone, Copy, Debug)]
 pub struct Receipt {
     pub sent_at: i64,
+    /// The earliest time at which the coordinator can have restarted the member's session timer.
+    pub renewed_at: i64,
     /// Whether the coordinator had no successor yet when its response arrived. A deposed coordinator responds from
     /// memory, as Apache Kafka's does, so its responses prove nothing. Nor does a classic heartbeat before the
     /// coordinator has loaded its partition, because it accepts all of them until then.
@@ -63,7 +65,7 @@ impl Session {
                     self.state().loaded_epochs.insert(group.to_owned(), sent.leader_epoch);
                 }
                 let is_current = is_current && (was_loaded || R::KEY != ApiKey::Heartbeat);
-                return Ok((response, Receipt { sent_at: sent.at, is_current }));
+                return Ok((response, Receipt { sent_at: sent.at, renewed_at: sent.at, is_current }));
             }
             Some(response) => session::error_code(code_of(&response)),
             None => ErrorCode::NetworkException,
