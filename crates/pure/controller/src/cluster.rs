@@ -246,7 +246,10 @@ impl ClusterControl<'_> {
             return Vec::new();
         }
         let mut records = DirectoryControl { state: self.state }.on_offline(id, &lost);
-        records.push(change(id, epoch, |record| record.log_dirs = left));
+        // An empty list means no change, so every heartbeat would write that record again.
+        if !left.is_empty() {
+            records.push(change(id, epoch, |record| record.log_dirs = left));
+        }
         records
     }
 

@@ -8,6 +8,7 @@ use ottla_protocol::api::alter_partition::{
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
+use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::records::metadata::UnregisterBrokerRecord;
 
@@ -182,4 +183,26 @@ fn broker_that_may_stop_is_fenced_only_once() {
         assert_eq!(cluster.heartbeat(1, true), (0, true, true));
         assert_eq!(cluster.log.len(), before + 1);
     }
+}
+
+/// A record cannot empty a broker's list of directories, so each heartbeat would write it again.
+#[test]
+fn failure_of_all_directories_is_not_recorded_repeatedly() {
+    let mut cluster = Cluster::new(WITH_ELR);
+    cluster.start(1);
+    cluster.create("t", &[&[1]], &[]);
+    let request = BrokerHeartbeatRequest {
+        broker_id: 1,
+        broker_epoch: cluster.epochs[&1],
+        current_metadata_offset: cluster.log.len() as i64 - 1,
+        offline_log_dirs: cluster.controller.image().cluster.broker(NodeId(1)).unwrap().directories.clone(),
+        ..Default::default()
+    };
+    let lengths = [0; 2].map(|_| {
+        let outcome = cluster.controller.heartbeat(cluster.now, &request);
+        cluster.perform(outcome);
+        cluster.log.len()
+    });
+    assert!(!cluster.partition("t", 0).has_leader());
+    assert_eq!(lengths[0], lengths[1]);
 }
