@@ -51,6 +51,14 @@ pub fn directory_id(id: i32) -> Uuid {
     Uuid::from_u128((1000 + id as u128) << 64 | 7)
 }
 
+/// Returns the id of a controller's metadata directory after its disk was replaced so many times.
+pub fn replaced_directory_id(id: i32, times: u32) -> Uuid {
+    match times {
+        0 => directory_id(id),
+        times => Uuid::from_u128((3000 + id as u128) << 64 | u128::from(times)),
+    }
+}
+
 pub fn initial_controller(id: i32) -> InitialController {
     let (host, directory) = (format!("node{id}"), directory_id(id));
     InitialController { id: NodeId(id), host, port: CONTROLLER_PORT, directory }

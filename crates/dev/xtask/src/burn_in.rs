@@ -1,7 +1,8 @@
 //! `cargo xtask burn-in`: runs fresh seeds of the simulator on all cores, each in a process of its own.
 //!
-//! It continues after a failure, a panic or a timeout. Each result is a line in a file, from which a later call resumes.
-//! Only the results of the same binary count, because any change of the product or of a check changes every run.
+//! It continues after a failure, a panic or a timeout. Each result is a line in a file, from which a later call
+//! resumes. Only the results of the same binary count, because any change of the product or of a check changes every
+//! run.
 
 mod probes;
 mod report;
@@ -127,6 +128,7 @@ fn run_process(binary: &Path, world: &str, seed: u64, timeout: Duration) -> Resu
     let status = loop {
         match child.try_wait()? {
             Some(status) => break status,
+            // tidy: thread::sleep, because a wait for a child process has no timeout.
             None if began.elapsed() < timeout => thread::sleep(POLL),
             None => {
                 child.kill()?;

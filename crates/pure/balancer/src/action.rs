@@ -112,8 +112,8 @@ pub struct ListEdit {
     pub topic: Arc<str>,
     /// The entries for each list. A list without any stays as it is.
     pub entries: ThrottledReplicas,
-    /// Whether the snapshot shows entries, and only these. A removal then deletes the configs, which a subtraction would
-    /// leave with empty values.
+    /// Whether the snapshot shows entries, and only these. A removal then deletes the configs, which a subtraction
+    /// would leave with empty values.
     pub is_whole: bool,
 }
 

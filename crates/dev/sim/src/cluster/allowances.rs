@@ -56,6 +56,11 @@ pub enum KnownFault {
     LostSegmentBlocksStart,
     /// A follower with a gap from a power failure stalls if its leader has those offsets only in the tier.
     TieredGapStallsFollower,
+    /// Followers never pass a gap at the end of their leader's log, and too small an ISR prevents the next append.
+    GapAtEndStallsFollowers,
+    /// A new leader of a tiered partition waits for a deposed leader of the tier's metadata until its request times
+    /// out.
+    TierAwaitsSilentBroker,
     /// Local retention relies on records of the tier's metadata that a power failure can take.
     TierMetadataIsUnsynced,
     /// A replica that has missed the deletion of its tier reports a hole that only an operator can close.

@@ -12,8 +12,8 @@
 //!
 //! `observer` checks the nodes in all phases.
 //!
-//! Not simulated: streams groups, mirrors, changes of the voters, the loss of a controller's disk, damage to anything but
-//! segments and indexes, and a restore from the backup. No other task runs during one disk operation, so a deletion
+//! Not simulated: streams groups, mirrors, changes of the voters, the loss of a controller's disk, damage to anything
+//! but segments and indexes, and a restore from the backup. No other task runs during one disk operation, so a deletion
 //! cannot fall into the middle of a sync.
 
 mod audit;

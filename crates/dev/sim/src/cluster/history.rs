@@ -247,8 +247,8 @@ impl History {
         true
     }
 
-    /// Returns whether a partition may have restarted below a record that it had only in the tier. That takes the loss of
-    /// its local log, and a tier that has expired or has lost its metadata.
+    /// Returns whether a partition may have restarted below a record that it had only in the tier. That takes the loss
+    /// of its local log, and a tier that has expired or has lost its metadata.
     fn is_forgotten(&mut self, number: RecordNumber, offset: i64, evidence: &str) -> bool {
         let has_no_tier =
             self.is_deletable(number, offset).is_some() || self.causes.loss_in(&[METADATA_TOPIC]).is_some();

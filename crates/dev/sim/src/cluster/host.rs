@@ -28,7 +28,7 @@ use super::life::{Life, SharedLife, lock, node};
 use super::net::Net;
 use super::tamper;
 use super::topics::OFFSETS_PARTITIONS;
-use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
+use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller, replaced_directory_id};
 use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
 
@@ -161,14 +161,6 @@ pub struct Host {
     pub paused_until: u64,
     pub skew_ms: i64,
     pub delays: Delays,
-}
-
-/// Of a controller's directory with the metadata log, whose disk was replaced so many times.
-pub fn replaced_directory_id(id: i32, times: u32) -> Uuid {
-    match times {
-        0 => directory_id(id),
-        times => Uuid::from_u128((3000 + id as u128) << 64 | u128::from(times)),
-    }
 }
 
 fn other_directory_id(id: i32, index: usize) -> Uuid {

@@ -22,9 +22,9 @@ use ottla_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 use super::{Client, lock};
-use crate::cluster::host::replaced_directory_id;
 use crate::cluster::topics::{PARTITIONS, PASSING_TOPIC, TOPIC};
 use crate::node::CONTROLLER_PORT;
+use crate::node::replaced_directory_id;
 
 const BETWEEN_MS_MAX: i64 = 3_000;
 const TIMEOUT_MS: i32 = 3_000;

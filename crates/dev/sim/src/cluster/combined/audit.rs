@@ -144,7 +144,8 @@ pub async fn read_leaders(mut session: Session) {
                     position = received.next;
                     continue;
                 }
-                // The audit of the replicas has excused this open transaction. No fetch enters the tiered segment that has it.
+                // The audit of the replicas has excused this open transaction. No fetch enters the tiered segment that
+                // has it.
                 Ok(it) if it.last_stable_offset < it.high_watermark => break,
                 // Compaction and given-up offsets leave nothing to fetch.
                 Ok(it)

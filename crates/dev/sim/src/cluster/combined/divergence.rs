@@ -42,8 +42,8 @@ impl Run<'_, Combined> {
         self.await_sync()
     }
 
-    /// Leaves a running replica diverged below its high watermark. Returns the leader, the other follower, and the first
-    /// offset at which the logs differ.
+    /// Leaves a running replica diverged below its high watermark. Returns the leader, the other follower, and the
+    /// first offset at which the logs differ.
     fn diverge(&mut self, diverged: i32) -> Result<(i32, i32, i64), String> {
         self.complete(|mut session| async move {
             let configs = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];

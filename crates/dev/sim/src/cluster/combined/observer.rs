@@ -1,6 +1,7 @@
 //! Continuous checks of the metadata, the replicas, the disks and the store.
 //!
-//! - No log start offset passes a record that has no cause to be missing, and the store has what local logs have deleted.
+//! - No log start offset passes a record that has no cause to be missing, and the store has what local logs have
+//!   deleted.
 //! - No false alarm: a directory is offline, a range is damaged or lost, and a replica is no longer eligible only if a
 //!   fault explains that.
 //! - A file that was kept aside stays.

@@ -1,7 +1,7 @@
 //! The plan of a run: the shape of its cluster, its features and its faults.
 //!
-//! Each [`Part`] has a random stream of its own, so a plan without one part still has the same shape, and the same times
-//! for its other faults. That lets a failure shrink to the parts that it needs.
+//! Each [`Part`] has a random stream of its own, so a plan without one part still has the same shape, and the same
+//! times for its other faults. That lets a failure shrink to the parts that it needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,7 +1,7 @@
 //! The producers without transactions, and the batches of all producers.
 //!
-//! Each partition has an idempotent producer. It pipelines batches, retries each until it is acknowledged, and sometimes
-//! loses a response and sends the batch again much later.
+//! Each partition has an idempotent producer. It pipelines batches, retries each until it is acknowledged, and
+//! sometimes loses a response and sends the batch again much later.
 
 use std::collections::VecDeque;
 use std::ops::Range;

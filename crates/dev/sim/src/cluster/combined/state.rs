@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::balancer::SharedLog;
 use super::configs::OFFSET_EXPIRY_MS;
+use super::copies::Copy;
 use super::groups::deliveries::Deliveries;
 use super::groups::ownership::{ConsumerStatus, Ownership};
 use super::harms::Harms;
@@ -379,7 +380,7 @@ pub fn out_of_sync(world: &World, state: &Combined) -> Option<String> {
                 "{partition} has the leader {} and the ISR {:?} of {:?}",
                 known.leader, known.isr, known.replicas
             );
-            match known.has_leader().then(|| tier_fault(state, partition, known)).flatten() {
+            match known.has_leader().then(|| follower_fault(world, state, partition, known)).flatten() {
                 Some(fault) => fault.label(&obstacle),
                 None => obstacle,
             }
@@ -387,14 +388,25 @@ pub fn out_of_sync(world: &World, state: &Combined) -> Option<String> {
     })
 }
 
-/// Returns the known fault of the tier that can keep a follower out of the ISR.
-fn tier_fault(state: &Combined, partition: Partition, known: &PartitionRegistration) -> Option<KnownFault> {
+/// Returns the known fault that can keep a follower out of the ISR.
+fn follower_fault(
+    world: &World,
+    state: &Combined,
+    partition: Partition,
+    known: &PartitionRegistration,
+) -> Option<KnownFault> {
     let has_gap = |id: &NodeId| {
         !known.isr.contains(id)
             && state.harms.of(id.0, partition).any(|harm| harm.cause == Cause::PowerFailure)
     };
     if state.history.causes.losses_of(partition).any(|loss| loss.cause == Cause::LostObject) {
         return Some(KnownFault::LostSegmentBlocksStart);
+    }
+    let copy = Copy::of(&world.hosts[known.leader.0 as usize - 1], partition)?;
+    if state.history.causes.has_lost(partition)
+        && copy.batches().last().is_some_and(|it| it.offsets.end < copy.end())
+    {
+        return Some(KnownFault::GapAtEndStallsFollowers);
     }
     let is_stalled = state.has_feature(partition, Part::Tier) && known.replicas.iter().any(has_gap);
     is_stalled.then_some(KnownFault::TieredGapStallsFollower)

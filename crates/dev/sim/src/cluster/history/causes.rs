@@ -1,7 +1,7 @@
 //! The recorded causes for which a record may be missing.
 //!
-//! Retention and compaction follow from a topic's policy. Every other cause is a [`Loss`], which a fault or an operator's
-//! request has added. A loss that an operator has not consented to must be reported by the end of the run.
+//! Retention and compaction follow from a topic's policy. Every other cause is a [`Loss`], which a fault or an
+//! operator's request has added. A loss that an operator has not consented to must be reported by the end of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
