@@ -332,7 +332,8 @@ impl History {
                 && !self.is_forgotten(number, offset, &evidence)
                 && !self.may_pass_for_retry(number, &evidence)
             {
-                return self.fail(evidence);
+                self.note(format!("record {number} is {:?}", self.records[number]));
+                return self.fail(self.label_if_outdated(partition, evidence));
             }
             self.untrack(number);
         }

@@ -31,7 +31,8 @@ use crate::cluster::world::World;
 use crate::random::Random;
 
 /// After these, as after a power failure, a broker takes damage to unsynced batches for a torn write.
-const DISK_FAILURES: [Part; 6] = [
+const DISK_FAILURES: [Part; 7] = [
+    Part::Interruption,
     Part::FailedWrite,
     Part::FailedSync,
     Part::FullDisk,

@@ -291,7 +291,7 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
             .iter()
             .any(|it| state.history.causes.losses_of(*it).any(|loss| loss.cause == Cause::LostObject))
         {
-            let has_deleted = named.iter().any(|it| state.history.causes.is_deleted(*it, i64::MAX - 1, 0));
+            let has_deleted = named.iter().any(|it| state.history.causes.has_deleted_tier(*it));
             let is_known = has_deleted && problem.contains("neither on this broker nor listed");
             return Err(if is_known { KnownFault::DeletedTierLeavesHole.label(&problem) } else { problem });
         }

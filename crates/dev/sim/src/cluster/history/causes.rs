@@ -98,6 +98,11 @@ impl Causes {
         self.losses.iter().any(|it| it.cause == Cause::Deletion && it.covers(partition, offset, record))
     }
 
+    /// Returns whether an operator has deleted a partition's tier, which covers all offsets.
+    pub fn has_deleted_tier(&self, partition: Partition) -> bool {
+        self.is_deleted(partition, i64::MAX - 1, 0)
+    }
+
     /// Returns the losses of a partition that are no deletions.
     pub fn losses_of(&self, partition: Partition) -> impl Iterator<Item = &Loss> {
         self.losses.iter().filter(move |it| it.partition == partition && it.cause != Cause::Deletion)
