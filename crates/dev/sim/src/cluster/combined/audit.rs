@@ -5,6 +5,7 @@
 //! has not consented to must have been named by the cluster's health.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_commit_log::LogView;
@@ -147,20 +148,7 @@ pub async fn read_leaders(mut session: Session) {
                 // The audit of the replicas has excused this open transaction. No fetch enters the tiered segment that
                 // has it.
                 Ok(it) if it.last_stable_offset < it.high_watermark => break,
-                // Compaction and given-up offsets leave nothing to fetch.
-                Ok(it)
-                    if session
-                        .state()
-                        .history
-                        .first_required(partition, position..it.last_stable_offset)
-                        .is_none() =>
-                {
-                    if !session.state().has_feature(partition, Part::Tier)
-                        || position >= it.last_stable_offset
-                    {
-                        break;
-                    }
-                }
+                Ok(it) if is_exhausted(&session.state(), partition, position..it.last_stable_offset) => break,
                 Err(error) if !error.is_retriable() => {
                     position = skip_lost_object(&mut session.state(), partition, position)
                 }
@@ -171,6 +159,12 @@ pub async fn read_leaders(mut session: Session) {
         }
         session.state().final_logs.insert(partition, log);
     }
+}
+
+/// Returns whether these offsets may have nothing to fetch, as after compaction or an accepted loss.
+fn is_exhausted(state: &Combined, partition: Partition, offsets: Range<i64>) -> bool {
+    (offsets.is_empty() || !state.has_feature(partition, Part::Tier))
+        && state.history.first_required(partition, offsets).is_none()
 }
 
 /// Returns the offset after the next segment that the store has lost. A read-committed fetch of the earlier ones needs

@@ -189,8 +189,8 @@ impl Harms {
                 .next()
                 .is_some_and(|(end, epoch)| it.epoch < *epoch && (*end == it.offsets.end || !is_compacted))
         };
-        let mut intact =
-            Vec::from_iter([0..copy.batches().find(has_diverged).map_or(copy.end(), |it| it.offsets.start)]);
+        let common = 0..copy.batches().find(has_diverged).map_or(copy.end(), |it| it.offsets.start);
+        let mut intact = vec![common];
         for own in self.of(host.id, harm.partition) {
             match own.mark {
                 Mark::End { has_started: true } if !has_damage(host, harm.partition) => {}
