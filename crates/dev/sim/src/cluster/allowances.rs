@@ -65,6 +65,8 @@ pub enum KnownFault {
     TierMetadataIsUnsynced,
     /// A replica that has missed the deletion of its tier reports a hole that only an operator can close.
     DeletedTierLeavesHole,
+    /// A broker keeps reporting a missing object of a topic that has been deleted.
+    DamageOutlastsTopic,
     /// Retention takes a log directory offline if a segment file is missing.
     MissingSegmentFailsDirectory,
     /// The copy of a log directory move is deleted when its source is given up.
@@ -91,6 +93,8 @@ pub enum KnownFault {
     RetryOfDeletedBatchFails,
     /// After a move of the coordinator, a commit for a partition without an owner succeeds and is not stored.
     CommitIsDropped,
+    /// A dead letter lacks its original record after a read has failed for a cause that passes.
+    DeadLetterLacksRecord,
     /// The balancer takes an earlier instance's throttle entries for another tool's, and mixes them with its own.
     ThrottleEntriesRemain,
 }

@@ -25,6 +25,7 @@ use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::Cause;
 use crate::cluster::session::Partition;
+use crate::cluster::topics::PASSING_TOPIC;
 
 const UNCLEAN: i8 = 1;
 /// The rounds in which a stop must last, with all brokers running, before the operator gives up records.
@@ -291,13 +292,25 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
             .iter()
             .any(|it| state.history.causes.losses_of(*it).any(|loss| loss.cause == Cause::LostObject))
         {
-            let has_deleted = named.iter().any(|it| state.history.causes.has_deleted_tier(*it));
-            let is_known = has_deleted && problem.contains("neither on this broker nor listed");
-            return Err(if is_known { KnownFault::DeletedTierLeavesHole.label(&problem) } else { problem });
+            return Err(match known_fault(&state, &problem, &named) {
+                Some(fault) => fault.label(&problem),
+                None => problem,
+            });
         }
         state.named.extend(named);
     }
     Ok(())
+}
+
+/// Returns the known fault that explains a problem, which names these existing partitions.
+fn known_fault(state: &Combined, problem: &str, named: &[Partition]) -> Option<KnownFault> {
+    let (causes, passing) = (&state.history.causes, Partition::new(PASSING_TOPIC, 0));
+    if named.is_empty() && names(problem, passing) && causes.has_lost(passing) {
+        return Some(KnownFault::DamageOutlastsTopic);
+    }
+    let has_deleted = named.iter().any(|it| causes.has_deleted_tier(*it));
+    (has_deleted && problem.contains("neither on this broker nor listed"))
+        .then_some(KnownFault::DeletedTierLeavesHole)
 }
 
 /// Returns whether a text has the name of a partition, or the key of one of its segments.
