@@ -33,6 +33,13 @@ pub enum Error {
     /// The named group does not exist.
     #[error("group {0} does not exist: {code}", code = ErrorCode::GroupIdNotFound)]
     UnknownGroup(String),
+    /// The named group is not listed, and its coordinator does not respond.
+    #[error(
+        "the state of group {0} is unknown, because its coordinator is unavailable; `ottla cluster health` shows why: \
+         {code}",
+        code = ErrorCode::CoordinatorNotAvailable
+    )]
+    UnavailableGroup(String),
     /// The named group has no member with this member id or instance id.
     #[error("group {group} has no member {member}: {code}", code = ErrorCode::UnknownMemberId)]
     UnknownMember {

@@ -23,20 +23,44 @@ pub const CONSUMER_TYPES: &[&str] = &["Classic", "Consumer"];
 
 /// The most groups that are described concurrently.
 const DESCRIBED_MAX: usize = 50;
+const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+/// How long the coordinator of a group that is not listed may take to confirm that.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the groups that the globs match, sorted by id; all groups if there are no globs. A glob without wildcards
 /// must name an existing group.
 pub async fn list(admin: &Admin, globs: &[Glob]) -> Result<Vec<GroupListing>> {
     let mut groups = admin.list_groups().await?;
-    let ids =
-        pattern::choose(groups.iter().map(|group| group.id.as_str()), globs).map_err(Error::UnknownGroup)?;
+    let ids = match pattern::choose(groups.iter().map(|group| group.id.as_str()), globs) {
+        Ok(ids) => ids,
+        Err(id) => return Err(confirm_absence(admin, &id).await.err().unwrap_or(Error::UnknownGroup(id))),
+    };
     groups.retain(|group| ids.binary_search(&group.id).is_ok());
     Ok(groups)
 }
 
 /// Returns the listing of one group, or `None` if it does not exist.
 pub async fn find(admin: &Admin, id: &str) -> Result<Option<GroupListing>> {
-    Ok(admin.list_groups().await?.into_iter().find(|group| group.id == id))
+    let found = admin.list_groups().await?.into_iter().find(|group| group.id == id);
+    if found.is_none() {
+        confirm_absence(admin, id).await?;
+    }
+    Ok(found)
+}
+
+/// Fails unless the coordinator of a group that is not listed responds. No broker lists the groups of a partition that
+/// is damaged or has no leader.
+async fn confirm_absence(admin: &Admin, id: &str) -> Result<()> {
+    // Without the topic there is no group, and the request would create it.
+    if admin.metadata().await?.topic(CONSUMER_OFFSETS).is_none() {
+        return Ok(());
+    }
+    match admin.client().within(COORDINATOR_TIMEOUT, "DescribeGroups", admin.describe_ownership(id)).await {
+        Err(error) if error.is_retriable() || matches!(error, ottla_client::Error::TimedOut { .. }) => {
+            Err(Error::UnavailableGroup(id.to_owned()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the type of a group. A type that the client does not know is treated as classic.
