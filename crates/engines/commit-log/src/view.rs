@@ -5,6 +5,7 @@
 //! bytes are not written. It knows nothing of how a log is written.
 
 mod integrity;
+mod trailing_gap;
 
 use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;

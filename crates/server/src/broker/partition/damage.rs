@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_commit_log::{Loss, ReadError, ReadLimit, Repair, RepairState, Rewritten, StorageError};
+use ottla_commit_log::{
+    Loss, ReadError, ReadLimit, ReadPart, ReadPlan, Repair, RepairState, Rewritten, StorageError,
+};
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_record::Batch;
 use ottla_runtime::clock;
@@ -28,7 +30,16 @@ impl PartitionHandle {
         if offset < self.view.log_end_offset() && self.sent_offsets.lock().contains(&(follower, offset)) {
             self.verify(offset, budget.room().min(max_bytes))?;
         }
-        let read = self.read(offset, ReadLimit::LogEnd, max_bytes, budget)?;
+        let mut read = self.read(offset, ReadLimit::LogEnd, max_bytes, budget)?;
+        if read.records.found_bytes == 0
+            && offset < self.view.log_end_offset()
+            && let Some(batch) = self.view.cover_trailing_gap(offset)?
+        {
+            let size_bytes = batch.len();
+            budget.found_bytes += size_bytes;
+            read.records =
+                ReadPlan { part: Some(ReadPart::Memory(batch)), size_bytes, ..ReadPlan::default() };
+        }
         if read.records.size_bytes > 0 {
             let mut sent = self.sent_offsets.lock();
             sent.retain(|(known, _)| *known != follower);
