@@ -70,7 +70,7 @@ pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_proper
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use repair::kept::KeptFile;
-pub use repair::{Holes, Loss, Repair, RewriteJob, Rewritten, SourceBatch};
+pub use repair::{Doubt, Holes, Loss, Outcomes, Repair, RewriteJob, Rewritten, SourceBatch};
 pub use reserve::Priority;
 pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;

@@ -27,7 +27,7 @@ use crate::scan::stamp;
 use crate::segment::{Boundary, Segment, holder};
 use crate::view::LogView;
 
-pub use loss::Loss;
+pub use loss::{Doubt, Loss, Outcomes};
 pub use rewrite::{RewriteJob, Rewritten};
 pub use source_batch::SourceBatch;
 use spool::Spool;
@@ -43,6 +43,7 @@ pub struct Repair {
     patches: Vec<Patch>,
     /// Set if the spool replaces all segments below this offset.
     prefix_end: Option<Offset>,
+    outcomes: Outcomes,
     _guard: exclusion::RewriteGuard,
 }
 
@@ -78,6 +79,7 @@ impl LogView {
             spool: Spool::beside(segment),
             patches: Vec::new(),
             prefix_end: None,
+            outcomes: Outcomes::new(),
             _guard: self.integrity.rewrites.begin_repair(),
         })
     }
@@ -207,6 +209,11 @@ impl Repair {
     /// replica had at one time. Any patches are then ignored.
     pub fn replace_prefix(&mut self, end: Offset) {
         self.prefix_end = Some(end);
+    }
+
+    /// Sets the outcomes of transactions whose markers may be among the offsets that are given up.
+    pub fn set_outcomes(&mut self, outcomes: Outcomes) {
+        self.outcomes = outcomes;
     }
 
     /// Returns whether there is anything to rewrite.

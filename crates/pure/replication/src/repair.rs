@@ -9,6 +9,7 @@
 //! Offsets are lost only if every source has responded, and are given up only with an operator's [`Consent`].
 
 mod fill;
+pub mod outcome;
 
 use std::ops::Range;
 

@@ -6,13 +6,14 @@
 mod attempt;
 mod rewrite;
 mod sources;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use ottla_commit_log::{Damage, DamageWatcher, Loss};
+use ottla_commit_log::{Damage, DamageWatcher, Doubt, Loss};
 use ottla_model::{Millis, Offset, Uuid};
 use ottla_replication::repair::{Consent, Source};
 use ottla_rpc::RpcNetwork;
@@ -104,6 +105,8 @@ pub struct RepairSignals {
 pub struct LossOutcome {
     pub losses: Vec<Loss>,
     pub keys_can_return: bool,
+    /// The transactions for whose sake offsets were not given up, because their outcomes would be guesses.
+    pub doubts: Vec<Doubt>,
 }
 
 #[derive(Debug)]

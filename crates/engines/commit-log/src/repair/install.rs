@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::Millis;
+use ottla_model::{Millis, Offset};
 
 use super::loss::Loss;
 use super::rewrite::{RewriteJob, Rewritten};
@@ -31,6 +31,11 @@ impl Log {
             config: self.config().clone(),
             snapshots: [start, end].map(|offset| SnapshotSource::of(self, offset, now)),
             open: self.producers().open_transactions(),
+            last_open: self
+                .producers()
+                .iter()
+                .filter_map(|it| Some((it.current_txn_first_offset?, Offset(it.last_batch()?.last_offset))))
+                .collect(),
         })
     }
 

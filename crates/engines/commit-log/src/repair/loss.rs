@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ottla_model::{Millis, Offset, ProducerId};
+use ottla_model::{Millis, Offset, ProducerEpoch, ProducerId};
+use ottla_record::HEADER_BYTES;
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 
 use super::output::Output;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext, StorageError};
-use crate::integrity::damage::Damage;
+use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::{PAGE_BYTES, Reads, Window};
 use crate::integrity::known_gaps::empty_batch;
 use crate::names::{self, offset_file};
 use crate::producer_state::{OpenTransactions, ProducerState};
-use crate::scan::{BatchAt, stamp};
+use crate::scan::{BatchAt, parse_any, stamp};
 use crate::segment::Segment;
 
 /// Offsets that a repair has given up.
@@ -26,7 +27,24 @@ pub struct Loss {
     pub kept_file: PathBuf,
 }
 
+/// A transaction that may have ended in offsets that are given up, and whose outcome the log does not show.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Doubt {
+    pub producer_id: ProducerId,
+    pub epoch: ProducerEpoch,
+    /// From its first record to the lost offsets.
+    pub offsets: Range<Offset>,
+    /// Whether it is its producer's last transaction in the log, also within the lost offsets.
+    pub is_last: bool,
+    /// The outcome that the rewritten log has for it.
+    pub guess: TransactionResult,
+}
+
+/// The outcomes that are known from elsewhere, by a transaction's first offset.
+pub type Outcomes = BTreeMap<Offset, TransactionResult>;
+
 /// The transactions that are open at the start of a hole, and that may have ended in it.
+#[derive(Default)]
 pub(super) struct Endings {
     /// Those that the index lists as aborted in the hole, by the offset of the marker.
     aborted: BTreeMap<Offset, ProducerState>,
@@ -34,8 +52,11 @@ pub(super) struct Endings {
     undecided: BTreeMap<ProducerId, ProducerState>,
     /// Those that have ended in the hole, and that the index does not list.
     ended: Vec<ProducerState>,
-    /// Whether the transaction index is lost too, so that its silence proves no commit.
+    /// Those that a later marker ends with this outcome, although their own marker may have been in the hole.
+    continued: Vec<(ProducerState, TransactionResult)>,
+    /// Whether the transaction index is lost too, or the later producer state, so that its silence proves no commit.
     is_index_lost: bool,
+    outcomes: Outcomes,
 }
 
 impl Endings {
@@ -45,9 +66,9 @@ impl Endings {
         hole: &Range<Offset>,
         open_later: &OpenTransactions,
         is_index_lost: bool,
+        outcomes: &Outcomes,
     ) -> Self {
-        let mut endings =
-            Self { aborted: BTreeMap::new(), undecided: BTreeMap::new(), ended: Vec::new(), is_index_lost };
+        let mut endings = Self { is_index_lost, outcomes: outcomes.clone(), ..Self::default() };
         for state in output.producers.iter() {
             let (id, Some(first)) = (state.producer_id, state.current_txn_first_offset) else { continue };
             let mut aborts = output.old_aborts.range(hole.start..).map(|(_, txn)| txn);
@@ -73,19 +94,62 @@ impl Endings {
         let id = batch.header.producer_id;
         let Some(state) = self.undecided.get(&id) else { return };
         match batch.marker() {
+            Some(marker) if self.is_index_lost => {
+                let result =
+                    if marker.aborted { TransactionResult::Abort } else { TransactionResult::Commit };
+                let is_contradicted = self.outcome(state).is_some_and(|known| known != result);
+                match self.undecided.remove(&id) {
+                    Some(state) if !is_contradicted => self.continued.push((state, result)),
+                    state => self.ended.extend(state),
+                }
+            }
             // The records are committed, whether or not this is their own marker.
-            Some(marker) if !marker.aborted || self.is_index_lost => _ = self.undecided.remove(&id),
+            Some(marker) if !marker.aborted => _ = self.undecided.remove(&id),
             None if batch.header.producer_epoch == state.epoch && batch.header.is_transactional() => {}
             _ => self.ended.extend(self.undecided.remove(&id)),
         }
     }
 
-    /// Writes the markers, and empty batches for all other offsets of the hole.
-    pub fn cover(self, output: &mut Output, hole: Range<Offset>) -> Result<(), StorageError> {
-        let result = if self.is_index_lost { TransactionResult::Abort } else { TransactionResult::Commit };
+    fn outcome(&self, state: &ProducerState) -> Option<TransactionResult> {
+        match self.is_index_lost {
+            true => self.outcomes.get(&state.current_txn_first_offset?).copied(),
+            false => Some(TransactionResult::Commit),
+        }
+    }
+
+    /// Writes the markers, and empty batches for all other offsets of the hole. Returns the transactions whose outcome
+    /// is a guess. `last_open` has the first and the last offset of each transaction that is open at the log end.
+    pub fn cover(
+        self,
+        output: &mut Output,
+        hole: Range<Offset>,
+        last_open: &BTreeMap<Offset, Offset>,
+    ) -> Result<Vec<Doubt>, StorageError> {
         let free = (hole.start.0..hole.end.0).rev().map(Offset).filter(|it| !self.aborted.contains_key(it));
-        let unlisted =
-            free.zip(self.ended.iter().chain(self.undecided.values()).map(|state| (state, result)));
+        let mut open = Vec::from_iter(self.undecided.values());
+        open.sort_by_key(|state| self.outcome(state).is_none());
+        let unlisted = Vec::from_iter(free.zip(self.ended.iter().chain(open)));
+        let certain =
+            self.ended.len() + self.undecided.values().filter(|it| self.outcome(it).is_some()).count();
+        let has_room = ((self.aborted.len() + certain) as i64) < hole.end - hole.start;
+        let guessed = unlisted.iter().map(|(_, state)| (*state, TransactionResult::Abort));
+        let continued = self.continued.iter().filter(|_| has_room).map(|(state, result)| (state, *result));
+        let doubt = |(state, guess): (&ProducerState, TransactionResult)| {
+            let first = state.current_txn_first_offset.filter(|_| self.outcome(state).is_none())?;
+            let is_last =
+                hole.end - hole.start == 1 && last_open.get(&first).is_some_and(|last| *last < hole.start);
+            Some(Doubt {
+                producer_id: state.producer_id,
+                epoch: state.epoch,
+                offsets: first..hole.start,
+                is_last,
+                guess,
+            })
+        };
+        let doubts = guessed.chain(continued).filter_map(doubt).collect();
+        let unlisted = unlisted.into_iter().map(|(offset, state)| {
+            (offset, (state, self.outcome(state).unwrap_or(TransactionResult::Abort)))
+        });
         let listed = self.aborted.iter().map(|(offset, state)| (*offset, (state, TransactionResult::Abort)));
         let mut next = hole.start;
         for (offset, (state, result)) in BTreeMap::from_iter(unlisted.chain(listed)) {
@@ -95,8 +159,21 @@ impl Endings {
             output.add_built(&stamp(&batch, offset, output.epoch_of(offset)))?;
             next = offset + 1;
         }
-        add_empty(output, next..hole.end)
+        add_empty(output, next..hole.end).map(|()| doubts)
     }
+}
+
+/// Returns whether a damaged range may have held a marker. It has not if it is one batch of another size.
+pub(super) fn may_have_marker(segment: &Segment, damage: &Damage) -> Result<bool, StorageError> {
+    let marker = EndTxnMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
+    let marker_bytes = marker.to_batch(ProducerId(0), ProducerEpoch(0), Millis(0)).len();
+    let size = (damage.bytes.end - damage.bytes.start) as usize;
+    if damage.flaw != Flaw::Checksum || size == marker_bytes {
+        return Ok(true);
+    }
+    let mut window = Window::open(&segment.log, damage.bytes.end, Reads::SHORT)?;
+    let stored = window.get(damage.bytes.start, HEADER_BYTES)?.ok().and_then(parse_any);
+    Ok(stored.is_none_or(|(header, _)| header.size_bytes() != size))
 }
 
 /// Writes an empty batch for each leader epoch of `offsets`, so that a follower records the same epochs.

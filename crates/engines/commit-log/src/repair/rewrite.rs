@@ -1,11 +1,12 @@
 //! Writes the segments that replace a damaged one: its good batches with the patches, or another replica's prefix.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_model::{LeaderEpoch, Offset};
 
-use super::loss::{Endings, Loss, keep_bytes};
+use super::loss::{Doubt, Endings, Loss, keep_bytes, may_have_marker};
 use super::output::{NewSegments, Output, SEGMENT_BYTES_MAX};
 use super::{Holes, Patch, Repair};
 use crate::config::LogConfig;
@@ -31,6 +32,8 @@ pub struct RewriteJob {
     pub(super) snapshots: [SnapshotSource; 2],
     /// The transactions that are open at the log end.
     pub(super) open: OpenTransactions,
+    /// The offset of the last record of each of those, by its first offset.
+    pub(super) last_open: BTreeMap<Offset, Offset>,
 }
 
 /// Durable segments that have yet to replace their sources.
@@ -46,12 +49,20 @@ pub struct Rewritten {
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     pub losses: Vec<Loss>,
+    pub doubts: Vec<Doubt>,
     pub confirmed: Vec<Range<Offset>>,
     pub unexpected_epochs: Vec<(LeaderEpoch, Range<Offset>)>,
     /// Whether records may have returned that the cleaner had removed.
     pub is_dirty: bool,
     /// Whether the producer state after the segments was built without some of their batches.
     pub is_stale: bool,
+}
+
+impl Rewritten {
+    /// Returns the transactions whose outcome in the new segments is a guess.
+    pub fn doubts(&self) -> &[Doubt] {
+        &self.notes.doubts
+    }
 }
 
 impl RewriteJob {
@@ -169,7 +180,8 @@ impl RewriteJob {
                 Holes::Lost(given_up)
                     if given_up.iter().any(|it| it.start <= hole.start && hole.end <= it.end) =>
                 {
-                    self.endings(patch, position, &hole, output)?.cover(output, hole.clone())?;
+                    let endings = self.endings(patch, position, &hole, output)?;
+                    notes.doubts.extend(endings.cover(output, hole.clone(), &self.last_open)?);
                     lost.push(hole);
                 }
                 _ if *holes == Holes::Confirmed && damage.kind() == DamageKind::Gap
@@ -220,22 +232,27 @@ impl RewriteJob {
         hole: &Range<Offset>,
         output: &Output,
     ) -> Result<Endings, StorageError> {
-        let origin = &self.repair.origin;
+        let Repair { origin, outcomes, .. } = &self.repair;
+        if !may_have_marker(&origin.segment, &patch.damage)? {
+            return Ok(Endings::default());
+        }
+        let is_stale = origin.segment.staleness() == Staleness::LacksMarker;
         let open_later = match output.producers.open_transactions().is_empty() {
             true => Ok(OpenTransactions::new()),
             // The later state was built without this hole, so it shows every transaction that has ended there as open.
-            false
-                if origin.segment.staleness() == Staleness::LacksMarker
-                    && origin.segment.txn_index.is_damaged() =>
-            {
-                Ok(OpenTransactions::new())
-            }
+            false if is_stale => Ok(OpenTransactions::new()),
             false => self.open_at_end().map_or_else(|| self.not_committed_later(), Ok),
         };
         let mut endings = match open_later {
             // The rebuild of a later index waits for this repair.
-            Err(StorageError::Damaged { .. }) => Endings::new(output, hole, &self.open, true),
-            open_later => Endings::new(output, hole, &open_later?, origin.segment.txn_index.is_damaged()),
+            Err(StorageError::Damaged { .. }) => Endings::new(output, hole, &self.open, true, outcomes),
+            open_later => Endings::new(
+                output,
+                hole,
+                &open_later?,
+                is_stale || origin.segment.txn_index.is_damaged(),
+                outcomes,
+            ),
         };
         let mut rest = self.repair.spool.scan(position..patch.batches.end)?;
         while !endings.is_decided()

@@ -37,7 +37,8 @@ pub struct ScrubRequest {
     pub action: i8,
     /// Null selects all replicas and the metadata log. A partition without a replica on this broker is ignored.
     pub topics: Option<Vec<ScrubTopic>>,
-    /// Whether [`ACTION_ACCEPT_LOSS`] also gives up ranges that are `waiting`.
+    /// Whether [`ACTION_ACCEPT_LOSS`] also gives up ranges that are `waiting`, and guesses unknown outcomes of
+    /// transactions. Without it, such a transaction causes INVALID_TXN_STATE.
     pub force: bool,
     /// For [`ACTION_ACCEPT_LOSS`], the offsets that the operator has confirmed. The broker gives up no others.
     pub confirmed: Vec<ScrubOffsets>,

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_commit_log::{
-    Damage, DamageKind, DamagedSegment, Flaw, Holes, LogDir, Proof, Repair, RepairState, RepairStatus,
-    SourceBatch, StorageError,
+    Damage, DamageKind, DamagedSegment, Doubt, Flaw, Holes, LogDir, Outcomes, Proof, Repair, RepairState,
+    RepairStatus, SourceBatch, StorageError,
 };
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_replication::repair::{
@@ -19,7 +19,7 @@ use ottla_runtime::loops::{interleave, run_long_here};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::rewrite::{close_segments_below, rewrite};
+use super::rewrite::{close_segments_below, rewrite, swap};
 use super::sources::{Batches, POLL_INTERVAL, READ_BYTES_MIN, Sources};
 use super::{Blockers, LossOutcome, RepairMethod, Repairs};
 use crate::broker::partition::PartitionHandle;
@@ -36,6 +36,8 @@ pub(super) struct Attempt<'a> {
     consent: Option<&'a Consent>,
     blockers: &'a mut Blockers,
     sources: Sources<'a>,
+    /// What the coordinators know of the transactions whose markers are given up.
+    outcomes: Outcomes,
 }
 
 /// What has become of a range, or will with the rewrite.
@@ -67,7 +69,15 @@ impl<'a> Attempt<'a> {
         consent: Option<&'a Consent>,
         blockers: &'a mut Blockers,
     ) -> Self {
-        Self { repairs, handle, dir, consent, blockers, sources: Sources::new(repairs, handle) }
+        Self {
+            repairs,
+            handle,
+            dir,
+            consent,
+            blockers,
+            sources: Sources::new(repairs, handle),
+            outcomes: Outcomes::new(),
+        }
     }
 
     pub async fn run(mut self, base_offset: Offset, outcome: &mut LossOutcome) {
@@ -145,10 +155,24 @@ impl<'a> Attempt<'a> {
             } else if self.dir.is_full() {
                 return Err(StorageError::Full(self.dir.path().to_owned()));
             }
-            let Some(lost) = run_long_here(|| rewrite(self.handle, self.dir, segment.base_offset, repair))?
+            repair.set_outcomes(self.outcomes.clone());
+            let Some(rewritten) =
+                run_long_here(|| rewrite(self.handle, self.dir, segment.base_offset, repair))?
             else {
                 return Ok(false);
             };
+            let doubts = rewritten.doubts().to_vec();
+            if self.learn_outcomes(&doubts).await {
+                return Ok(false);
+            } else if !doubts.is_empty() && !self.consent.is_some_and(|consent| consent.is_forced) {
+                losses.doubts.extend(doubts);
+                return Ok(true);
+            }
+            let Some(lost) = run_long_here(|| swap(self.handle, rewritten))? else { return Ok(false) };
+            for Doubt { offsets, guess, .. } in &doubts {
+                error!(partition = %self.handle.name, offsets = %show(offsets), ?guess,
+                    "guessed the outcome of a transaction at an operator's request");
+            }
             for loss in &lost {
                 let (partition, offsets, kept_file) =
                     (&self.handle.name, show(&loss.offsets), loss.kept_file.display());
@@ -180,6 +204,16 @@ impl<'a> Attempt<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Queries the coordinators of these transactions, and returns whether any has known an outcome.
+    async fn learn_outcomes(&mut self, doubts: &[Doubt]) -> bool {
+        let known = self.outcomes.len();
+        for doubt in doubts {
+            let outcome = self.repairs.outcome_of(&self.handle.name, doubt).await;
+            self.outcomes.extend(outcome.map(|outcome| (doubt.offsets.start, outcome)));
+        }
+        self.outcomes.len() > known
     }
 
     /// Returns the leader epoch and the sources, once this replica's log is known not to diverge from the leader's.

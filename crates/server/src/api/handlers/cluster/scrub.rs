@@ -8,14 +8,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
-use ottla_commit_log::{Damage, DamageKind, KeptFile, LogDir, LogView, Proof, RepairState};
+use ottla_commit_log::{Damage, DamageKind, Doubt, KeptFile, LogDir, LogView, Proof, RepairState};
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::scrub::{
-    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_OPEN_END, KEPT_JOURNAL,
-    KEPT_MISSING, KEPT_RECORDS, KEPT_UNKNOWN, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest,
-    ScrubResponse,
+    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_LOST_END, CAUSE_LOST_LOG,
+    CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING, KEPT_RECORDS, KEPT_UNKNOWN, ScrubDamage, ScrubDirectory,
+    ScrubLoss, ScrubRequest, ScrubResponse,
 };
+use ottla_record::control::TransactionResult;
 use ottla_replication::repair::Consent;
 use ottla_runtime::{clock, loops};
 
@@ -113,7 +114,24 @@ async fn accept_loss(
         );
         response.losses.push(ScrubLoss { first_offset, last_offset, kept_file: absolute(&loss.kept_file) });
     }
-    Ok(())
+    if outcome.doubts.is_empty() {
+        Ok(())
+    } else {
+        Err((ErrorCode::InvalidTxnState, describe_doubts(&outcome.doubts)))
+    }
+}
+
+fn describe_doubts(doubts: &[Doubt]) -> String {
+    let describe = |it: &Doubt| {
+        let guess = if it.guess == TransactionResult::Commit { "commit" } else { "abort" };
+        let (producer, first, last) = (it.producer_id, it.offsets.start, it.offsets.end + -1);
+        format!("{guess} the records of producer {producer} at offsets {first} to {last}")
+    };
+    format!(
+        "The lost offsets may have ended a transaction, and neither the log nor its coordinator shows its outcome. \
+         With --force, giving them up will {}.",
+        Vec::from_iter(doubts.iter().map(describe)).join(", and ")
+    )
 }
 
 fn list_kept(broker: &Broker, access: Access<'_>, selection: &Selection<'_>) -> Vec<ScrubDamage> {
