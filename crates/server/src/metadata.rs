@@ -250,8 +250,9 @@ impl MetadataLoader {
     pub fn load(&mut self, batches: &[Committed]) -> Result<(), ReplayError> {
         if let Some(last) = batches.last() {
             let delta = self.delta.get_or_insert_with(|| MetadataDelta::new(&self.image));
-            for record in batches.iter().flat_map(|batch| &batch.records) {
-                delta.replay(record)?;
+            for batch in batches {
+                delta.set_time(batch.timestamp);
+                batch.records.iter().try_for_each(|record| delta.replay(record))?;
             }
             self.last =
                 Provenance { offset: Offset(last.end.0 - 1), epoch: last.epoch.0, time: last.timestamp };

@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_model::{NodeId, Uuid};
+use ottla_model::{Millis, NodeId, Uuid};
 use ottla_protocol::records::metadata::{ClearElrRecord, MetadataRecord};
 
 use crate::error::ReplayError;
@@ -23,6 +23,8 @@ pub struct MetadataDelta {
     changes: MetadataChanges,
     /// Until a snapshot is whole its topics have no index by name, and what it changes of topics is not known.
     in_snapshot: bool,
+    /// When the records were written that are replayed next.
+    time: Millis,
     /// The state at the begin of the metadata transaction that is open.
     transaction: Option<Box<(MetadataImage, MetadataChanges)>>,
 }
@@ -71,6 +73,7 @@ impl MetadataDelta {
             image: image.clone(),
             changes: MetadataChanges::default(),
             in_snapshot: false,
+            time: image.provenance.time,
             transaction: None,
         }
     }
@@ -104,6 +107,11 @@ impl MetadataDelta {
     pub fn apply(&self, provenance: Provenance) -> MetadataImage {
         let image = self.transaction.as_ref().map_or(&self.image, |begin| &begin.0);
         MetadataImage { provenance, ..image.clone() }
+    }
+
+    /// Sets the time of the following records. It is that of the image otherwise, which is too early.
+    pub fn set_time(&mut self, time: Millis) {
+        self.time = time;
     }
 
     /// Replays one record. After an error the delta is as before the record.
@@ -144,7 +152,7 @@ impl MetadataDelta {
                 self.partition_changed(record.topic_id, record.partition_id);
             }
             MetadataRecord::PartitionChange(record) => {
-                image.topics.change_partition(record)?;
+                image.topics.change_partition(record, self.time)?;
                 self.partition_changed(record.topic_id, record.partition_id);
             }
             MetadataRecord::RemoveTopic(record) => {

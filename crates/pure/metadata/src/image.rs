@@ -10,6 +10,7 @@ mod cluster;
 mod configs;
 mod delegation_tokens;
 mod features;
+mod partition_history;
 mod producer_ids;
 mod scram;
 mod topics;
@@ -20,9 +21,10 @@ pub use cluster::{BrokerRegistration, ClusterImage, ControllerRegistration, List
 pub use configs::{ConfigResource, ConfigsImage};
 pub use delegation_tokens::{DelegationToken, DelegationTokensImage};
 pub use features::FeaturesImage;
+pub use partition_history::{CleanElections, Departures};
 pub use producer_ids::ProducerIdsImage;
 pub use scram::{ScramCredential, ScramImage};
-pub use topics::{CleanElections, LeaderRecoveryState, PartitionRegistration, TopicImage, TopicsImage};
+pub use topics::{LeaderRecoveryState, PartitionRegistration, TopicImage, TopicsImage};
 
 use ottla_model::{Millis, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;

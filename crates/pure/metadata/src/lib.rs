@@ -20,7 +20,7 @@ pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};
 pub use error::ReplayError;
 pub use image::{
     Acl, AclsImage, BrokerRegistration, CleanElections, ClientQuotasImage, ClusterImage, ConfigResource,
-    ConfigsImage, ControllerRegistration, DelegationToken, DelegationTokensImage, FeaturesImage,
+    ConfigsImage, ControllerRegistration, DelegationToken, DelegationTokensImage, Departures, FeaturesImage,
     LeaderRecoveryState, Listener, MetadataImage, PartitionRegistration, ProducerIdsImage, Provenance,
     QuotaEntity, ScramCredential, ScramImage, SupportedRange, TopicImage, TopicsImage,
 };

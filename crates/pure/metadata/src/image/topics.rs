@@ -4,11 +4,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_model::{LeaderEpoch, NodeId, PartitionEpoch, Uuid};
+use ottla_model::{LeaderEpoch, Millis, NodeId, PartitionEpoch, Uuid};
 use ottla_protocol::records::metadata::{
     MetadataRecord, PartitionChangeRecord, PartitionRecord, TopicRecord,
 };
 
+use super::partition_history::{CleanElections, Departure, Departures};
 use crate::ReplayError;
 use crate::features::MetadataVersion;
 
@@ -46,30 +47,7 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
     pub clean_elections: CleanElections,
-}
-
-/// The latest leader epochs, in which every election is known to have kept all committed records.
-///
-/// No snapshot has this knowledge, so it differs between the nodes. All values therefore compare as equal.
-#[derive(Clone, Copy, Debug, Eq)]
-pub struct CleanElections {
-    /// The epoch after which they begin.
-    after: LeaderEpoch,
-}
-
-impl CleanElections {
-    pub const NONE: Self = Self { after: LeaderEpoch(i32::MAX) };
-
-    /// Returns whether the present leader has every committed record that was written in `epoch`.
-    pub fn cover(self, epoch: LeaderEpoch) -> bool {
-        epoch >= self.after
-    }
-}
-
-impl PartialEq for CleanElections {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
+    pub departures: Departures,
 }
 
 /// Whether the leader still has to recover from an unclean election.
@@ -122,7 +100,8 @@ impl PartitionRegistration {
             leader_recovery_state: recovery_state(record.leader_recovery_state, "PartitionRecord")?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
-            clean_elections: CleanElections { after: LeaderEpoch(record.leader_epoch) },
+            clean_elections: CleanElections::after(LeaderEpoch(record.leader_epoch)),
+            departures: Departures::default(),
         })
     }
 
@@ -153,20 +132,60 @@ impl PartitionRegistration {
             leader_epoch: LeaderEpoch(self.leader_epoch.0.wrapping_add(names_leader.into())),
             partition_epoch: PartitionEpoch(self.partition_epoch.0.wrapping_add(1)),
             clean_elections: self.clean_elections,
+            departures: self.departures.clone(),
             replicas,
         };
-        if names_leader && !merged.is_clean_successor_of(self) {
-            merged.clean_elections.after = merged.leader_epoch;
+        if names_leader && merged.has_leader() {
+            merged.record_election(self);
         }
         Ok(merged)
     }
 
-    /// Returns whether the new leader lacks only records that were not committed. That is unknown for the last member
-    /// of an ISR. The previous leader has written all records, so it lacks one only if it has lost it.
-    fn is_clean_successor_of(&self, previous: &Self) -> bool {
-        let is_known = previous.has_leader()
-            || previous.elr.contains(&self.leader) && !previous.last_known_elr.contains(&self.leader);
-        !self.has_leader() || is_known && self.leader_recovery_state == LeaderRecoveryState::Recovered
+    /// Records whether the new leader lacks only records that were not committed. That is unknown for the last member
+    /// of an ISR without the ELR feature.
+    fn record_election(&mut self, previous: &Self) {
+        let is_known = previous.has_leader() || previous.elr.contains(&self.leader);
+        if !is_known || self.leader_recovery_state != LeaderRecoveryState::Recovered {
+            self.clean_elections = CleanElections::after(self.leader_epoch);
+        } else if !previous.has_leader() && previous.last_known_elr.contains(&self.leader) {
+            self.clean_elections.resume(self.leader_epoch);
+        } else if previous.leader != self.leader {
+            self.clean_elections.hand_over(self.leader_epoch);
+        }
+    }
+
+    /// Records the replicas that a change at `time` has taken from the ISR and the ELR, or has added outside of them.
+    fn record_departures(&mut self, previous: &Self, time: Millis) {
+        let is_elected = self.has_leader() && self.leader != previous.leader;
+        let had_all = previous.is_eligible(self.leader) || previous.was_last_eligible(self.leader);
+        let mut departures = std::mem::take(&mut self.departures);
+        let all = departures.all_mut();
+        all.retain(|it| self.replicas.contains(&it.replica) && !self.is_eligible(it.replica));
+        // What follows decides anew which replicas have all committed records.
+        let is_new_outage = previous.has_leader() && !self.has_leader();
+        if is_new_outage || is_elected && !previous.has_leader() && had_all {
+            all.iter_mut().for_each(|it| it.was_last = false);
+        }
+        for &replica in self.replicas.iter().filter(|id| !self.is_eligible(**id)) {
+            if previous.is_eligible(replica) {
+                all.push(Departure { replica, time, was_last: !self.has_leader() || is_elected && !had_all });
+            } else if !previous.replicas.contains(&replica) {
+                all.push(Departure { replica, time, was_last: false });
+            }
+        }
+        self.departures = departures;
+    }
+
+    /// Returns whether a replica is in the ISR or in the ELR.
+    pub fn is_eligible(&self, replica: NodeId) -> bool {
+        self.isr.contains(&replica) || self.elr.contains(&replica)
+    }
+
+    /// Returns whether a replica is known to have been in the ISR or the ELR when the partition lost its leader, and
+    /// no such replica has led since.
+    pub fn was_last_eligible(&self, replica: NodeId) -> bool {
+        self.departures.was_last(replica)
+            || !self.has_leader() && (self.is_eligible(replica) || self.last_known_elr.contains(&replica))
     }
 
     /// The registration as one record, with what records of this level can hold.
@@ -275,11 +294,17 @@ impl TopicsImage {
         Ok(())
     }
 
-    pub(crate) fn change_partition(&mut self, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
+    pub(crate) fn change_partition(
+        &mut self,
+        record: &PartitionChangeRecord,
+        time: Millis,
+    ) -> Result<(), ReplayError> {
         let topic = self.topic_mut(record.topic_id)?;
         let unknown = ReplayError::UnknownPartition(record.topic_id, record.partition_id);
         let partition = topic.partitions.get_mut(&record.partition_id).ok_or(unknown)?;
-        *partition = Arc::new(partition.merge(record)?);
+        let mut merged = partition.merge(record)?;
+        merged.record_departures(partition, time);
+        *partition = Arc::new(merged);
         Ok(())
     }
 

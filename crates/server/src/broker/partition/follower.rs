@@ -239,12 +239,14 @@ impl Partition {
     /// operator's request.
     fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         let high_watermark = self.log.high_watermark();
-        if offset < high_watermark {
+        if offset < high_watermark && !self.lacks_room {
             warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating below the high watermark");
         }
-        let epoch = self.log.view().epochs().epoch_of(offset.max(self.log.local_start_offset()));
-        let may_be_committed =
-            offset < high_watermark || !epoch.is_some_and(|it| self.clean_elections.cover(it));
+        let epochs = self.log.view().epochs();
+        let first = epochs.epoch_of(offset.max(self.log.local_start_offset()));
+        let removed = first.zip(epochs.epoch_of(self.log.log_end_offset() + -1));
+        let may_be_committed = offset < high_watermark
+            || !removed.is_some_and(|(first, last)| self.clean_elections.cover(first..=last));
         if may_be_committed && self.read_only.is_none() {
             self.log.set_aside_from(offset, now)
         } else {
