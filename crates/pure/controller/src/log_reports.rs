@@ -8,7 +8,7 @@ use std::fmt;
 
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
-use ottla_protocol::api::report_logs::ExtendedReportLogsRequest;
+use ottla_protocol::api::report_logs::{ExtendedReportLogsRequest, UNKNOWN_END};
 
 /// A topic id and a partition index.
 pub(crate) type PartitionKey = (Uuid, i32);
@@ -26,8 +26,10 @@ pub(crate) struct LogReport {
     /// The epoch of the last batch, if there is one.
     last_epoch: Option<LeaderEpoch>,
     end: Offset,
-    /// The end of the committed records that the log has lost, or 0.
+    /// The end of the committed records that the log is known to have lost, or 0.
     lost_end: Offset,
+    /// Whether the log has replaced a lost one, so that it is no evidence of where the partition has ended.
+    is_replacement: bool,
 }
 
 impl LogReports {
@@ -43,13 +45,15 @@ impl LogReports {
         for topic in &request.topics {
             for log in &topic.partitions {
                 let key = (topic.topic_id, log.partition_index);
+                let is_unknown = log.lost_end_offset == UNKNOWN_END;
                 let report = LogReport {
                     replica,
                     broker_epoch: BrokerEpoch(request.broker_epoch),
                     leader_epoch: LeaderEpoch(log.leader_epoch),
                     last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
                     end: Offset(log.end_offset),
-                    lost_end: Offset(log.lost_end_offset),
+                    lost_end: Offset(if is_unknown { 0 } else { log.lost_end_offset }),
+                    is_replacement: is_unknown || log.last_epoch < 0 && log.lost_end_offset > log.end_offset,
                 };
                 let is_wanted = image.topics.partition(key.0, key.1).is_some_and(|known| {
                     !known.has_leader()
@@ -103,6 +107,11 @@ impl LogReports {
         best.map(|report| report.replica)
     }
 
+    /// Returns whether a replica has reported that its whole log is lost.
+    pub fn has_lost_log(&self, key: PartitionKey, replica: NodeId) -> bool {
+        self.get(key, replica).is_some_and(|report| report.is_replacement)
+    }
+
     pub fn has_lost_records(&self, key: PartitionKey, replica: NodeId) -> bool {
         self.get(key, replica).is_some_and(|report| report.lost_end > report.end)
     }
@@ -119,6 +128,7 @@ impl fmt::Display for LogReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "broker {} ends at offset {}", self.replica, self.end)?;
         match self.last_epoch {
+            _ if self.is_replacement => f.write_str(" and has lost its log"),
             Some(epoch) => write!(f, " in epoch {epoch}"),
             None => f.write_str(" and is empty"),
         }

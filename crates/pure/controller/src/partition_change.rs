@@ -111,8 +111,13 @@ impl<'a> PartitionChange<'a> {
         self.without(id)
     }
 
-    /// Removes a replica from the ELR, because its broker may have recreated it empty.
+    /// Removes a replica from the ELR, because its broker may have recreated it empty. Without the ELR feature, the last
+    /// member of the ISR becomes the [`doubted`] one instead.
     pub fn recreated(self, replica: NodeId) -> Self {
+        let is_last = self.isr == [replica] && self.replicas.len() > 1 && !self.partition.has_leader();
+        if is_last && !self.state.elr_enabled() {
+            return self.doubting(replica);
+        }
         Self { lost: Some(replica), ..self }
     }
 
@@ -294,14 +299,23 @@ impl<'a> PartitionChange<'a> {
         leader.map_or(clean(NodeId::NONE), unclean)
     }
 
-    /// Returns whether the reports prove a loss, which only an unclean election may accept. A leader that has lost
-    /// records itself reports them, so it may be elected without a replica that stays absent.
+    /// Returns whether the reports show a loss, which only an unclean election may accept. A leader that has lost
+    /// some records itself reports them, so it may be elected without a replica that stays absent.
     fn needs_consent(&self, leader: NodeId) -> bool {
         let (reports, key) = (self.state.reports, (self.topic_id, self.index));
         let is_complete = self.replicas.iter().all(|id| reports.get(key, *id).is_some());
-        matches!(self.election, Election::BestLog(_))
-            && (is_complete || !reports.has_lost_records(key, leader))
-            && reports.reuses_offsets(key, leader)
+        let reuses_offsets =
+            (is_complete || !reports.has_lost_records(key, leader)) && reports.reuses_offsets(key, leader);
+        matches!(self.election, Election::BestLog(_)) && (reuses_offsets || self.has_lost_eligible_logs())
+    }
+
+    /// Returns whether one of the last eligible replicas has lost its log, and none that has kept its own can lead.
+    /// No report then shows where the committed records have ended.
+    fn has_lost_eligible_logs(&self) -> bool {
+        let (reports, key) = (self.state.reports, (self.topic_id, self.index));
+        let eligible = self.replicas.iter().copied().filter(|id| self.partition.was_last_eligible(*id));
+        let (lost, kept): (Vec<_>, Vec<_>) = eligible.partition(|id| reports.has_lost_log(key, *id));
+        !lost.is_empty() && !kept.iter().any(|id| reports.get(key, *id).is_some() && self.is_acceptable(*id))
     }
 
     /// Returns the acceptable replica with the best reported log, unless an awaited replica may have a better one.
@@ -332,7 +346,8 @@ impl<'a> PartitionChange<'a> {
             ranked.retain(|id| !self.adding.contains(id));
         }
         ranked.sort_by_key(|id| {
-            (!self.is_acceptable(*id), Some(*id) != last_known, in_maintenance.contains(id))
+            let has_lost_log = reports.has_lost_log(key, *id);
+            (!self.is_acceptable(*id), has_lost_log, Some(*id) != last_known, in_maintenance.contains(id))
         });
         reports.best(key, &ranked).filter(|best| self.is_acceptable(*best))
     }

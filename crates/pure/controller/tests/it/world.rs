@@ -28,7 +28,7 @@ use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::api::report_logs::{
-    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic,
+    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic, UNKNOWN_END,
 };
 use ottla_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -367,7 +367,11 @@ impl World {
                 + words.number("leader-epoch", 0) as i32,
             last_epoch: words.number("last", 0) as i32,
             end_offset: words.number("end", 0),
-            lost_end_offset: words.number("lost", 0),
+            lost_end_offset: if words.plain().any(|it| it == "replaced") {
+                UNKNOWN_END
+            } else {
+                words.number("lost", 0)
+            },
         };
         let request = ExtendedReportLogsRequest {
             broker_id,

@@ -4,6 +4,9 @@ use ottla_model::Uuid;
 
 use crate::{Message, PrivateKey, PrivateRequest};
 
+/// The `lost_end_offset` of a log that has replaced a lost one, of which the end is unknown.
+pub const UNKNOWN_END: i64 = i64::MAX;
+
 /// Defines the messages with further fields. Programs construct the existing structs, so those cannot gain any.
 macro_rules! messages {
     ($request:ident, $topic:ident, $log:ident { $($more:tt)* }) => {
@@ -41,7 +44,7 @@ messages!(ReportLogsRequest, ReportedTopic, ReportedLog {});
 
 messages! {
     ExtendedReportLogsRequest, ExtendedReportedTopic, ExtendedReportedLog {
-        /// The end of the committed records that the log has lost after `end_offset`, or 0.
+        /// The end of the committed records that the log has lost after `end_offset`, [`UNKNOWN_END`], or 0.
         #[field(versions = "0+", tag = 0, ignorable)]
         pub lost_end_offset: i64,
     }
