@@ -11,6 +11,7 @@ mod remote_replication;
 pub(crate) mod voters;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
@@ -19,13 +20,14 @@ use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use ottla_protocol::api::scrub::{KEPT_JOURNAL, KEPT_RECORDS};
 
 use crate::error::list;
 use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
 use crate::quorum::parse_endpoint;
 use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
 use crate::reassign::throttle::RATES;
-use crate::scrub::{self, Replicas, State};
+use crate::scrub::{self, Damage, Replicas, State};
 use crate::survey::Storage;
 use crate::units::{self, plural};
 
@@ -33,6 +35,8 @@ use crate::units::{self, plural};
 const DYNAMIC_BROKER_CONFIG: i8 = 2;
 /// A broker without replicas is reported if the brokers have this many on average. Fewer can miss it by chance.
 const REPLICAS_PER_BROKER_MIN: usize = 3;
+/// The number of kept files that are named for a log directory.
+const KEPT_NAMED_MAX: usize = 5;
 
 /// Returns one line for each note about a checked cluster, in at most `timeout`.
 pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
@@ -43,12 +47,30 @@ pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<S
     notes.extend(health.scrub.describe(State::Repairing));
     notes.extend(health.scrub.describe_overdue());
     let replicas = Replicas::all(&health.metadata);
-    let (kept, others) = tokio::join!(
+    let (kept, (others, low_dirs)) = tokio::join!(
         health.scrub.kept_files(admin.client(), &replicas, timeout),
         of_cluster(admin, health, timeout)
     );
     notes.extend(health.scrub.describe_kept(&kept).into_iter().chain(others));
+    notes.extend(low_dirs.iter().filter_map(|(broker, dir)| deletable(*broker, dir, &kept)));
     notes
+}
+
+/// Names the kept files that take space in a log directory which is nearly full.
+fn deletable(broker: NodeId, dir: &str, kept: &[Damage]) -> Option<String> {
+    let takes_space = |it: &&Damage| {
+        it.node == broker
+            && Path::new(&it.file).starts_with(dir)
+            && matches!(&*it.kind, KEPT_RECORDS | KEPT_JOURNAL)
+    };
+    let mut files = kept.iter().filter(takes_space).map(|it| it.file.escape_debug().to_string());
+    let named = Vec::from_iter(files.by_ref().take(KEPT_NAMED_MAX)).join(", ");
+    let more = Some(files.count())
+        .filter(|count| *count > 0)
+        .map_or(String::new(), |count| format!(" and {count} more"));
+    (!named.is_empty()).then(|| {
+        format!("broker {broker} keeps files aside on a nearly full disk, which you can move or delete: {named}{more}")
+    })
 }
 
 /// It is no problem, because a rolling restart that enables backups waits for a healthy cluster after each broker.
@@ -65,8 +87,14 @@ fn partial_backup(health: &Health) -> Option<String> {
     })
 }
 
-async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
-    match &health.quorum {
+/// Returns the notes, and the log directories that are nearly full.
+async fn of_cluster(
+    admin: &Admin,
+    health: &Health,
+    timeout: Duration,
+) -> (Vec<String>, Vec<(NodeId, String)>) {
+    let mut low_dirs = Vec::new();
+    let notes = match &health.quorum {
         // The metadata is out of date, and no remedy works without a controller.
         Quorum::Missing => Vec::new(),
         Quorum::Unknown(reason) => {
@@ -102,13 +130,16 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
             notes.extend(details.reassignments());
             for (id, directories) in &details.storage.brokers {
                 notes.extend(directories.iter().filter_map(|directory| log_directory(*id, directory)));
+                let low = directories.iter().filter(|it| it.error_code == 0 && is_nearly_full(it));
+                low_dirs.extend(low.map(|it| (*id, it.log_dir.to_string())));
             }
             notes.extend(details.unused_brokers(health));
             notes.extend(of_mirrors.into_iter().chain(of_delays).chain(of_dead_letters).chain(of_uploads));
             notes.extend(of_groups.into_iter().chain(details.unchecked()));
             notes
         }
-    }
+    };
+    (notes, low_dirs)
 }
 
 /// The responses that only the notes need. A broker that is missing from a map did not respond, or denied the request.

@@ -1,4 +1,4 @@
-//! Partitions whose election waits: for an eligible replica, or for the brokers to report their logs.
+//! Partitions whose election waits: for an eligible replica, for the brokers to report their logs, or for an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,5 +93,27 @@ pub fn problems(health: &Health) -> Vec<String> {
             list(&Vec::from_iter(brokers))
         )
     });
-    lines.collect()
+    lines.chain(lost_logs(health)).collect()
+}
+
+/// Describes the partitions whose election waits for an operator, because their replicas have lost records.
+fn lost_logs(health: &Health) -> Option<String> {
+    let mut lost = health.scrub.damage();
+    let has_eligible =
+        |of: &TopicPartition| health.recovering.iter().any(|(it, elr)| it == of && !elr.is_empty());
+    lost.retain(|it| it.awaits_election() && !has_eligible(&it.partition));
+    let brokers = Vec::from_iter(BTreeSet::from_iter(lost.iter().map(|it| it.node)));
+    lost.sort_by_key(|it| it.partition.topic.starts_with("__"));
+    lost.dedup_by_key(|it| it.partition.clone());
+    let names = Vec::from_iter(lost.iter().take(NAMED_MAX).map(|it| it.partition.to_string())).join(", ");
+    let more =
+        if lost.len() > NAMED_MAX { format!(" and {} more", lost.len() - NAMED_MAX) } else { String::new() };
+    let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
+    (!lost.is_empty()).then(|| {
+        format!(
+            "committed records of {names}{more} may be lost with the logs on {noun} {}; restore those logs, or start \
+             all brokers and continue without the records: `ottla elect unclean --all`",
+            list(&brokers)
+        )
+    })
 }

@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use ottla_model::{NodeId, TopicPartition};
-use ottla_protocol::api::scrub::{STATE_LOST, STATE_REPAIRING, STATE_WAITING, ScrubDamage};
+use ottla_protocol::api::scrub::{
+    CAUSE_LOST_END, CAUSE_LOST_LOG, STATE_LOST, STATE_REPAIRING, STATE_WAITING, ScrubDamage,
+};
 
 use crate::utc::Timestamp;
 
@@ -78,6 +80,16 @@ impl Damage {
     /// Returns whether the range is in the metadata log, which only an operator repairs.
     pub fn is_in_metadata_log(&self) -> bool {
         &*self.partition.topic == "__cluster_metadata"
+    }
+
+    /// Returns whether the replica has lost its whole log, of which the end is unknown, and awaits an election.
+    pub fn is_lost_log(&self) -> bool {
+        self.cause.as_deref() == Some(CAUSE_LOST_LOG)
+    }
+
+    /// Returns whether the replica has lost its whole log or its end, and awaits an election.
+    pub fn awaits_election(&self) -> bool {
+        self.is_lost_log() || self.cause.as_deref() == Some(CAUSE_LOST_END)
     }
 
     /// Returns the command that gives up the lost offsets of this partition.

@@ -1,6 +1,6 @@
 //! The lines in which the health check, the commands and the console describe the reports of the scrub.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::Peers;
 use ottla_model::NodeId;
@@ -21,7 +21,8 @@ impl Reports {
     pub fn describe(&self, state: State) -> Vec<String> {
         let damage = self.damage();
         let mut ranges = BTreeMap::<_, (&Damage, Vec<NodeId>)>::new();
-        for it in damage.iter().filter(|it| it.state == state) {
+        // The health check names the partitions with lost logs together.
+        for it in damage.iter().filter(|it| it.state == state && !it.is_lost_log()) {
             // The replicas of a partition have lost the same offsets, but each waits for its own reason.
             let key = (
                 &it.partition,
@@ -36,6 +37,13 @@ impl Reports {
         if ranges.len() > NAMED_MAX {
             let more = plural(ranges.len() - NAMED_MAX, "more damaged range");
             lines.push(format!("`ottla scrub status` lists {more} in the state {}", state.name()));
+        }
+        let partitions = BTreeSet::from_iter(ranges.keys().map(|(partition, ..)| partition));
+        if state == State::Lost && partitions.len() > 1 {
+            let count = partitions.len();
+            lines.push(format!(
+                "`ottla scrub accept-loss --all` gives up the lost offsets of all {count} partitions"
+            ));
         }
         lines
     }

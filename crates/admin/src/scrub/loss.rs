@@ -23,7 +23,8 @@ pub enum Scope {
 /// The offsets to give up in one partition.
 #[derive(Clone, Debug)]
 pub struct LossPlan {
-    partition: TopicPartition,
+    /// The partition.
+    pub partition: TopicPartition,
     scope: Scope,
     /// The ranges of each replica.
     pub ranges: Vec<Damage>,
@@ -58,14 +59,21 @@ pub struct LossOutcome {
 }
 
 impl LossPlan {
-    /// Returns the plan for a partition, or `None` if it has no range within `scope`.
-    pub fn new(reports: &Reports, partition: &TopicPartition, scope: Scope) -> Option<Self> {
+    /// Returns the plans for the partitions that have a range within `scope`.
+    pub fn all(reports: &Reports, scope: Scope) -> Vec<Self> {
         let mut damage = reports.damage();
-        damage.retain(|it| it.partition == *partition);
+        damage.retain(|it| !it.is_in_metadata_log() && !it.awaits_election());
+        let partitions = damage.chunk_by(|a, b| a.partition == b.partition);
+        partitions.filter_map(|damage| Self::new(damage.to_vec(), scope)).collect()
+    }
+
+    /// Returns the plan for the damage of one partition, or `None` if it has no range within `scope`.
+    fn new(mut damage: Vec<Damage>, scope: Scope) -> Option<Self> {
+        let partition = damage.first()?.partition.clone();
         let state_min = if scope == Scope::Lost { State::Lost } else { State::Waiting };
         let ranges: Vec<_> = damage.iter().filter(|it| it.state >= state_min).cloned().collect();
         let offsets = merged(ranges.iter().map(|it| it.offsets.clone()).collect());
-        let mut plan = Self { partition: partition.clone(), scope, ranges, offsets, brokers: Vec::new() };
+        let mut plan = Self { partition, scope, ranges, offsets, brokers: Vec::new() };
         damage.sort_by_key(|it| std::cmp::Reverse(it.state));
         for range in &damage {
             if plan.overlaps(range) && !plan.brokers.contains(&range.node) {

@@ -92,7 +92,7 @@ fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
     });
     let health = || ottla(["cluster", "health", "-b", node.address()]);
     ottla_poll::until(|| stdout(&health()).contains("orders-0 has lost offsets 30 to 39"));
-    let preview = ottla(["scrub", "accept-loss", "orders:0", "-b", node.address()]);
+    let preview = ottla(["scrub", "accept-loss", "orders:0", "--force", "-b", node.address()]);
     assert!(stderr(&preview).contains("is aborted with its earlier records"), "{preview:?}");
     run(&node, &["scrub", "accept-loss", "orders:0", "--yes"]);
     assert!(run(&node, &["cluster", "health"]).contains("orders-0 lacks the records at offsets 0 to 9"));
@@ -100,6 +100,9 @@ fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
     assert_eq!(run(&node, &["consume", "orders", "--until-end", "-f", "."]).len(), 20);
     assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:40\n");
     fs::remove_file(home.data().join("orders-0/00000000000000000000.9.0.damaged")).unwrap();
+    let given_up = home.data().join("orders-0/00000000000000000030.damaged");
+    assert!(run(&node, &["cluster", "health"]).contains(given_up.to_str().unwrap()));
+    fs::remove_file(given_up).unwrap();
     assert!(!run(&node, &["cluster", "health"]).contains("orders-0"));
 }
 
@@ -258,23 +261,9 @@ fn only_replica_on_a_replaced_disk_is_lost_until_that_is_accepted() {
     }
 }
 
-#[test]
-fn replaced_disk_of_the_last_replica_in_sync_is_noted() {
-    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
-    assert!(cluster.stop(5) && cluster.stop(4));
-    cluster.shell("rm -r a4");
-    assert!(cluster.offline(4, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw").status.success());
-    cluster.launch(&[4, 5]);
-    cluster.await_brokers();
-    ottla_poll::until(|| cluster.passes("cluster health"));
-    assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "0=x");
-    let health = cluster.run("cluster health");
-    assert_eq!(health.matches("t-0 may have lost its last records, because broker 4").count(), 1, "{health}");
-}
-
 /// Runs `script` in a directory with the log directories `a` and `b`, and with that of the stopped node's log of `t-0`
 /// in `$1` and the other in `$2`. The log has had the offsets 0 to 2. Returns the cluster after its next start.
-fn restart_with_two_dirs(before: &str, script: &str) -> Cluster {
+pub fn restart_with_two_dirs(before: &str, script: &str) -> Cluster {
     let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
     cluster.configure(1, &format!("metadata.log.dir={}", cluster.path(1, "metadata").display()));
     cluster.format();
@@ -289,8 +278,9 @@ fn restart_with_two_dirs(before: &str, script: &str) -> Cluster {
     cluster
 }
 
-fn await_problem(cluster: &Cluster, text: &str) {
-    ottla_poll::until(|| stdout(&ottla(["cluster", "health", "-b", &cluster.bootstrap()])).contains(text));
+pub fn await_problem(cluster: &Cluster, text: &str) {
+    let health = || stdout(&ottla(["cluster", "health", "-b", &cluster.bootstrap()])).to_owned();
+    ottla_poll::until_eq(None, || Some(health()).filter(|it| !it.contains(text)));
 }
 
 #[test]

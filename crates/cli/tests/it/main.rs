@@ -32,6 +32,8 @@ mod lag;
 mod large_records;
 mod load;
 mod logs;
+mod lost_logs;
+mod lost_markers;
 mod lost_quorum;
 mod maintenance;
 mod mirrors;
@@ -53,6 +55,7 @@ mod report;
 #[cfg(target_os = "linux")]
 mod restore;
 mod retire;
+mod returning_replicas;
 mod schema_validation;
 mod schemas;
 mod scripts;

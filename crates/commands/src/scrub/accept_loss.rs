@@ -1,9 +1,9 @@
-//! `ottla scrub accept-loss`: shows the lost offsets of a partition, and gives them up after a confirmation.
+//! `ottla scrub accept-loss`: shows the lost offsets of one partition or of all, and gives them up after a confirmation.
 
 use std::{io, slice};
 
 use anyhow::{Result, anyhow};
-use ottla_admin::scrub::{LossOutcome, LossPlan, Replicas, Reports, Scope, State, describe_offsets};
+use ottla_admin::scrub::{Damage, LossOutcome, LossPlan, Replicas, Reports, Scope, State, describe_offsets};
 use ottla_admin::selection::{self, Selection};
 use ottla_model::TopicPartition;
 
@@ -20,9 +20,13 @@ const REQUEST_TIMEOUT_MS: &str = "900000";
 #[derive(clap::Args)]
 pub struct Args {
     /// One partition, such as orders:3
-    #[arg(value_name = "TOPIC:PARTITION", value_parser = one_partition)]
-    topic: Selection,
-    /// Also give up ranges that are waiting, although a replica or an object store that is down may have them
+    #[arg(value_name = "TOPIC:PARTITION", required_unless_present = "all", value_parser = one_partition)]
+    topic: Option<Selection>,
+    /// Give up the lost offsets of all partitions, including those of internal topics
+    #[arg(long, conflicts_with = "topic")]
+    all: bool,
+    /// Also give up ranges that are waiting, although a replica or an object store that is down may have them, and guess
+    /// the outcome of a transaction that nothing shows
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -40,41 +44,63 @@ fn one_partition(text: &str) -> Result<Selection, &'static str> {
 
 pub async fn run(connection: &Options, args: &Args) -> Result<()> {
     let config = connection.config(&[], &[("request.timeout.ms", REQUEST_TIMEOUT_MS)])?;
-    let (admin, selected) = (connection.admin_with(&config).await?, slice::from_ref(&args.topic));
+    let (admin, selected) = (connection.admin_with(&config).await?, args.topic.as_slice());
     let metadata = selection::metadata_for(&admin, selected).await?;
     let partitions = selection::partitions(&metadata, selected)?;
-    let reports = Reports::fetch(admin.client(), &Replicas::of(&metadata, &partitions), TIMEOUT).await?;
+    let replicas = if args.all { Replicas::all(&metadata) } else { Replicas::of(&metadata, &partitions) };
+    let reports = Reports::fetch(admin.client(), &replicas, TIMEOUT).await?;
     remark_on_omissions(&reports);
-    let (partition, scope) = (&partitions[0], if args.force { Scope::LostAndWaiting } else { Scope::Lost });
-    let plan = LossPlan::new(&reports, partition, scope).ok_or_else(|| nothing_lost(&reports, partition))?;
+    let plans = LossPlan::all(&reports, if args.force { Scope::LostAndWaiting } else { Scope::Lost });
+    let what = match &plans[..] {
+        [] if args.all => return Err(nothing_lost(&reports, "any partition")),
+        [] => return Err(nothing_lost(&reports, &partitions[0].to_string())),
+        [plan] => format!("{} of {}", describe_offsets(&plan.offsets), plan.partition),
+        plans => format!("these offsets of {} partitions", plans.len()),
+    };
 
-    damage_table(&plan.ranges).without(&["file", "since"]).write(&mut io::stderr(), "")?;
-    if plan.ranges.iter().any(|it| it.state == State::Waiting) {
+    let ranges = Vec::from_iter(plans.iter().flat_map(|plan| plan.ranges.iter().cloned()));
+    damage_table(&ranges).without(&["file", "since"]).write(&mut io::stderr(), "")?;
+    if ranges.iter().any(|it| it.state == State::Waiting) {
         warning!("a source that has not responded may still have the offsets that are waiting");
     }
-    if plan.ranges.iter().any(|it| it.is_compacted) {
-        warning!("{partition} is compacted, so deleted keys can return if you give up these offsets");
+    for plan in plans.iter().filter(|plan| plan.ranges.iter().any(|it| it.is_compacted)) {
+        warning!("{} is compacted, so deleted keys can return if you give up these offsets", plan.partition);
     }
-    note!(
-        "a transaction that ended at these offsets is aborted with its earlier records, unless the log proves its commit"
-    );
-    args.consent
-        .confirm(&format!("permanently give up {} of {partition}", describe_offsets(&plan.offsets)))?;
-    print(partition, plan.apply(admin.client()).await, connection.output)
+    if args.force {
+        warning!(
+            "a transaction that ended at these offsets is aborted with its earlier records, or ends with its \
+             producer's next one, unless the log or its coordinator shows its outcome; without --force, the command \
+             names such transactions"
+        );
+    }
+    args.consent.confirm(&format!("permanently give up {what}"))?;
+    let mut table = Table::new(&["broker", "topic", "partition", "first_offset", "last_offset", "kept_file"]);
+    let mut failures = Failures::default();
+    for plan in &plans {
+        report(&plan.partition, plan.apply(admin.client()).await, &mut table, &mut failures);
+    }
+    let is_blank = table.is_empty() && connection.output == Format::Table;
+    failures.or(if is_blank { Ok(()) } else { table.print(connection.output) })
 }
 
-fn nothing_lost(reports: &Reports, partition: &TopicPartition) -> anyhow::Error {
-    let error = anyhow!("no offset of {partition} is known to be lost; nothing was changed");
+fn nothing_lost(reports: &Reports, scope: &str) -> anyhow::Error {
+    let error = anyhow!("no offset of {scope} is known to be lost; nothing was changed");
     let mut hints = reports.describe(State::Waiting);
     if !hints.is_empty() {
         hints.push("if that source is gone for good, --force gives up these offsets".to_owned());
     }
     hints.extend(reports.describe(State::Repairing));
+    if reports.damage().iter().any(Damage::awaits_election) {
+        hints.push("a partition without a leader continues with `ottla elect unclean`".to_owned());
+    }
     with_hint(error, hints.join("\n"))
 }
 
-fn print(partition: &TopicPartition, outcome: LossOutcome, format: Format) -> Result<()> {
-    let mut table = Table::new(&["broker", "topic", "partition", "first_offset", "last_offset", "kept_file"]);
+/// Adds what was given up in a partition to `table`, and what was not to `failures`.
+fn report(partition: &TopicPartition, outcome: LossOutcome, table: &mut Table, failures: &mut Failures) {
+    if outcome.losses.is_empty() && outcome.failures.is_empty() && outcome.remaining.is_empty() {
+        note!("no offset was given up, because {partition} is no longer damaged there");
+    }
     for loss in outcome.losses {
         table.row([
             loss.broker.0.into(),
@@ -85,18 +111,13 @@ fn print(partition: &TopicPartition, outcome: LossOutcome, format: Format) -> Re
             loss.kept_file.into(),
         ]);
     }
-    let printed = if table.is_empty() && format == Format::Table { Ok(()) } else { table.print(format) };
-    if table.is_empty() && outcome.failures.is_empty() && outcome.remaining.is_empty() {
-        note!("no offset was given up, because {partition} is no longer damaged there");
-    }
     if outcome.keys_can_return {
         warning!(
             "deleted keys can return in {partition}, because a compacted range has changed; delete them again"
         );
     }
-    let mut failures = Failures::default();
     for (broker, error) in outcome.failures {
-        failures.check(format!("broker {broker}"), Err::<(), _>(error));
+        failures.check(format!("{partition} on broker {broker}"), Err::<(), _>(error));
     }
     for range in outcome.remaining {
         let offsets = describe_offsets(slice::from_ref(&range.offsets));
@@ -104,5 +125,4 @@ fn print(partition: &TopicPartition, outcome: LossOutcome, format: Format) -> Re
         let error = anyhow!("{partition} is still damaged at {offsets}: {cause}");
         failures.check(format!("broker {}", range.node), Err::<(), _>(error));
     }
-    failures.or(printed)
 }

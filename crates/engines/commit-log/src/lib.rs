@@ -60,7 +60,7 @@ pub use journal::replay::{OnDamage, ReplayOutcome};
 pub use journal::{Journal, JournalConfig, JournalStats, Outbox};
 pub use listing::directory::unlist_metadata_log;
 pub use listing::format::{ScrubPass, ScrubState};
-pub use listing::lost_logs::Traces;
+pub use listing::lost_logs::{ListedTrace, Traces};
 pub use load_progress::LoadProgress;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,

@@ -26,6 +26,7 @@ mod lost_end;
 mod maintenance;
 mod recover;
 mod reindex;
+pub(crate) mod replacement_marker;
 mod replay;
 mod retention;
 mod retries;
@@ -133,8 +134,6 @@ pub struct Log {
     snapshots: Vec<Offset>,
     /// The marker files of rolled segments that may not be durable.
     roll_markers: Vec<RollMarker>,
-    /// The offsets of the `.damaged` files.
-    kept_files: Vec<Offset>,
     /// See [`Self::lost_tail`].
     lost_tail: Option<Offset>,
     /// Whether the epoch checkpoint file is out of date.

@@ -344,6 +344,9 @@ impl LogDir {
                 (config, LoadOptions { is_only_replica: !is_future, is_fsync, ..options })
             }
             Disposition::Stray => {
+                self.shared
+                    .find_kept_files(path, &self.disk().list(path).during("list", || path.to_owned())?);
+                self.detach_kept_files(partition)?;
                 self.rename_dir(path, partition, "-stray")?;
                 self.sync()?;
                 // A directory of another topic has taken the place of the listed log.

@@ -22,6 +22,8 @@ pub const CHECKSUM: &str = ".ottla-sum.";
 pub const RUNNING: &str = ".ottla-running";
 /// The suffix of the bytes that are kept aside instead of being deleted.
 pub const DAMAGED: &str = ".damaged";
+/// The suffix of the marker of a log that has replaced a lost one.
+pub const REPLACEMENT: &str = ".replacement";
 /// The suffix of the batches that a repair has collected. It makes every broker remove the file when it starts.
 pub const REPAIR_SPOOL: &str = ".repair.deleted";
 /// The list of what a log directory should contain.

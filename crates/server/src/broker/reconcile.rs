@@ -5,13 +5,14 @@
 //! has been applied, the table contains all of its topics and a handle for every partition that this broker hosts.
 
 mod bulk;
+mod futures;
 mod missing;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use ottla_commit_log::{Disposition, Log, StorageError};
+use ottla_commit_log::{Disposition, Log, LogDir, StorageError};
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
@@ -109,9 +110,9 @@ impl Reconciler {
             disposition(image, &layers, broker.node_id, partition, topic_id)
         };
         let (mut last_fault, lost) = (None, self.find_lost_logs(image, &layers));
-        for ((index, dir), lost) in log_dirs.opened().iter().enumerate().zip(lost) {
-            let found = match lost
-                .replace(&dir.dir)
+        for ((index, dir), substitutes) in log_dirs.opened().iter().enumerate().zip(&lost.by_dir) {
+            let found = match substitutes
+                .create(&dir.dir)
                 .and_then(|()| dir.dir.load_all(threads, &choose, clock::now()))
             {
                 Err(error @ StorageError::Foreign { .. }) => return Err(error),
@@ -124,7 +125,7 @@ impl Reconciler {
             };
             sum.bytes_scanned += found.report.bytes_scanned;
             sum.clean &= found.clean;
-            sum.incomplete += found.report.logs_shortened.max(lost.count());
+            sum.incomplete += found.report.logs_shortened.max(substitutes.count());
             if !found.deleted_dirs.is_empty() {
                 let (partitions, dir) = (found.deleted_dirs.len(), &dir.dir);
                 info!(dir = %dir.path().display(), partitions, "removing leftover directories of deleted partitions");
@@ -143,8 +144,8 @@ impl Reconciler {
         if let Some(error) = last_fault.filter(|_| log_dirs.online().next().is_none()) {
             return Err(error);
         }
-        self.promote_abandoned_futures(image)?;
-        sum.incomplete += self.report_missing_logs(image);
+        self.promote_abandoned_futures(image, &lost.futures)?;
+        sum.incomplete += lost.eligible;
         Ok(sum)
     }
 
@@ -184,48 +185,6 @@ impl Reconciler {
         warn!(kept = %kept.1.path().display(), aside = %aside.display(), "duplicate log marked as stray");
         self.loaded.insert(name, kept);
         Ok(())
-    }
-
-    /// Promotes a future log if the partition has no current log and the controller has already recorded the move.
-    fn promote_abandoned_futures(&mut self, image: &MetadataImage) -> Result<(), StorageError> {
-        for (index, mut log) in std::mem::take(&mut self.futures) {
-            let (dir, name) = (&self.log_dirs.opened()[index], log.partition().clone());
-            let topic = image.topics.by_name(&name.topic);
-            let registration = topic.and_then(|topic| topic.partitions.get(&name.partition));
-            let is_assigned_here =
-                dir.is_assigned(registration.and_then(|known| known.directory(self.broker.node_id)));
-            if is_assigned_here && !self.loaded.contains_key(&name) {
-                info!(partition = %name, dir = %dir.dir.path().display(), "promoting abandoned future replica");
-                dir.dir.promote_future_log(&mut log)?;
-                self.loaded.insert(name, (index, log));
-            } else {
-                self.futures.push((index, log));
-            }
-        }
-        Ok(())
-    }
-
-    /// Resumes the moves that were in progress at the last shutdown. Deletes any other future log, unless its partition
-    /// is merely offline.
-    pub fn resume_moves(&mut self, replacer: &Arc<dyn LogReplacer>) {
-        let image = self.broker.image().clone();
-        for (index, log) in std::mem::take(&mut self.futures) {
-            let (broker, dir) = (&self.broker, &self.log_dirs.opened()[index]);
-            let is_ours = is_assigned_here(&image, broker.node_id, log.partition(), log.topic_id());
-            match self.partitions.by_name(&log.partition().topic, log.partition().partition) {
-                Ok(handle) if is_ours && handle.dir_id != dir.id => {
-                    info!(partition = %handle.name, to = %dir.dir.path().display(), "resuming a log directory move");
-                    self.moves.start(&handle, dir.id, Some(log), Arc::clone(replacer));
-                }
-                Err(_) if is_ours => {
-                    warn!(path = %log.path().display(), "cannot resume a log directory move: the partition is offline");
-                }
-                _ => {
-                    warn!(path = %log.path().display(), "deleting stale future replica directory");
-                    log_dirs::remove_later(dir.dir.clone(), vec![log.path().to_owned()], 0);
-                }
-            }
-        }
     }
 
     /// Closes all logs and writes the clean shutdown marker with the broker `epoch` to each directory. A failure in one
@@ -319,7 +278,7 @@ impl Reconciler {
             let gone = self.loaded.extract_if(.., |name, (dir_index, log)| {
                 *dir_index == index && !is_assigned_here(image, node_id, name, log.topic_id())
             });
-            delete_logs(dir, gone.map(|(_, (_, log))| log).collect());
+            delete_logs(image, dir, gone.map(|(_, (_, log))| log).collect());
         }
     }
 
@@ -348,6 +307,13 @@ impl Reconciler {
             }
         }
         self.delete(gone);
+        for (dir, (topic, _)) in
+            self.log_dirs.online().flat_map(|dir| deleted.iter().map(move |it| (dir, it)))
+        {
+            if let Err(error) = dir.dir.delete_kept_files(topic) {
+                warn!(%topic, %error, "cannot delete the files that were kept aside");
+            }
+        }
         deleted
     }
 
@@ -500,9 +466,7 @@ impl Reconciler {
         let promoted = synced.and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
         let current = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
-            if let Err(error) = dir.detach_kept_files(&handle.name) {
-                warn!(partition = %handle.name, %error, "cannot preserve the files that were kept aside");
-            }
+            detach_kept_files(dir, &handle.name);
             match dir.delete_log(old) {
                 Ok(path) => log_dirs::remove_later(dir.clone(), vec![path], delay_ms),
                 Err(error) => self.log_dirs.fail(handle.dir_id, &error),
@@ -537,6 +501,7 @@ impl Reconciler {
         settings: &TopicSettings,
     ) {
         self.apply_throttles(handle, registration, settings);
+        self.note_unconsented_loss(handle, registration, settings);
         let known = Registration {
             replicas: registration.replicas.clone(),
             isr: registration.isr.clone(),
@@ -549,8 +514,9 @@ impl Reconciler {
         let mirror = settings.mirror.as_ref().map(|it| Arc::new(it.of_partition(handle.name.partition)));
         let (recovery, elr) = (registration.leader_recovery_state, registration.elr.clone());
         let clean_elections = registration.clean_elections;
+        let departure = registration.departures.time(self.broker.node_id);
         handle.run_blocking(move |partition| {
-            partition.clean_elections = clean_elections;
+            (partition.clean_elections, partition.absence.since) = (clean_elections, departure);
             partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());
@@ -616,7 +582,7 @@ impl Reconciler {
             if may_return && self.log_dirs.has_failed(dir.id) {
                 continue;
             }
-            delete_logs(dir, logs);
+            delete_logs(&self.broker.image(), dir, logs);
             if may_return && let Err(error) = dir.dir.checkpoint_checks() {
                 warn!(dir = %dir.dir.path().display(), %error, "cannot write a checkpoint");
             }
@@ -679,14 +645,29 @@ impl LogReplacer for Mutex<Reconciler> {
     }
 }
 
-/// Renames the logs' directories in one batch. The files are deleted after `file.delete.delay.ms`.
-fn delete_logs(dir: &BrokerDir, logs: Vec<Log>) {
+/// Renames the logs' directories in one batch. The files are deleted after `file.delete.delay.ms`, except those that are
+/// kept aside for a topic that still exists.
+fn delete_logs(image: &MetadataImage, dir: &BrokerDir, mut logs: Vec<Log>) {
+    let is_deleted = |log: &Log| log.topic_id().is_some_and(|id| image.topics.by_id(id).is_none());
+    for log in logs.extract_if(.., |log| !is_deleted(log) && !detach_kept_files(&dir.dir, log.partition())) {
+        if let Err(error) = dir.dir.stray_log(log) {
+            warn!(%error, "cannot rename the directory of a removed replica");
+        }
+    }
     let Some(delay_ms) = logs.iter().map(|log| log.config().file_delete_delay_ms).max() else { return };
     logs.iter().for_each(|log| info!(partition = %log.partition(), "deleting the partition's log"));
     match dir.dir.delete_logs(logs) {
         Ok(paths) => log_dirs::remove_later(dir.dir.clone(), paths, delay_ms),
         Err(error) => warn!(%error, "cannot delete logs"),
     }
+}
+
+/// Moves the kept files out of a log that is leaving `dir`, and returns whether that has succeeded.
+fn detach_kept_files(dir: &LogDir, partition: &TopicPartition) -> bool {
+    let detached = dir.detach_kept_files(partition);
+    detached
+        .inspect_err(|error| warn!(%partition, %error, "cannot preserve the files that were kept aside"))
+        .is_ok()
 }
 
 /// Returns the epoch of the log's last record and the log end offset. The log's latest epoch is not used, because a

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -58,6 +59,8 @@ struct Inner {
     node_id: NodeId,
     local: ControllerHandle,
     watching: Arc<Mutex<Vec<NodeAddress>>>,
+    /// Whether the last report of logs has reached a controller that knows the request.
+    takes_log_reports: AtomicBool,
     network: Arc<RpcNetwork>,
     client_id: String,
     request_timeout: Duration,
@@ -88,6 +91,7 @@ impl ControllerClient {
     pub fn new(config: &ServerConfig, local: ControllerHandle, network: Arc<RpcNetwork>) -> Self {
         Self(Arc::new(Inner {
             watching: Arc::default(),
+            takes_log_reports: AtomicBool::default(),
             node_id: config.node_id,
             local,
             network,
@@ -154,6 +158,7 @@ impl ControllerClient {
     ) {
         let (leader, inner) = (self.leader(), &self.0);
         if leader.leader == Some(inner.node_id) {
+            inner.takes_log_reports.store(true, Ordering::Relaxed);
             if let Err(error) = inner.local.report_logs(request).await {
                 tracing::debug!(%error, "cannot report logs to the local controller");
             }
@@ -172,11 +177,19 @@ impl ControllerClient {
         let mut leaders = inner.local.leader().clone();
         tokio::select! {
             biased;
-            result = call => if let Err(error) = result {
-                tracing::debug!(%address, %error, "cannot report logs to the controller");
-            },
+            result = call => {
+                inner.takes_log_reports.store(result.is_ok(), Ordering::Relaxed);
+                if let Err(error) = result {
+                    tracing::debug!(%address, %error, "cannot report logs to the controller");
+                }
+            }
             _ = leaders.wait_for(|known| known.leader != leader.leader) => {}
         }
+    }
+
+    /// Returns whether the last [report of logs](Self::report_logs) has reached a controller that elects by them.
+    pub fn takes_log_reports(&self) -> bool {
+        self.0.takes_log_reports.load(Ordering::Relaxed)
     }
 
     /// Makes later requests use new connections. If one connection got no response, the idle ones may be dead too.

@@ -16,45 +16,58 @@ use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError};
 use crate::integrity::damage::Proof;
 use crate::listing::format::{ListedDamage, ListedLog, ListedSegment, ScrubState};
+use crate::log::replacement_marker::ReplacementMarker;
 use crate::log_dir::LogDir;
 use crate::names::{self, PartitionDir};
 use crate::segment::{Segment, Staleness};
-use crate::text_file::read_lossy;
+use crate::text_file::{read_lossy, read_topic_id};
 
 /// What a log directory shows of its logs before they are loaded.
 #[derive(Debug)]
 pub struct Traces {
     /// The partitions that have files of a log here.
     pub stored: BTreeSet<TopicPartition>,
-    /// The same for future logs.
-    pub futures: BTreeSet<TopicPartition>,
-    /// The topic id of each log of an exact listing, and whether the log may have had records.
-    pub listed: Option<BTreeMap<TopicPartition, (Uuid, bool)>>,
+    /// The same for future logs, each with its topic id if that can be read.
+    pub futures: BTreeMap<TopicPartition, Option<Uuid>>,
+    /// The logs of an exact listing.
+    pub listed: Option<BTreeMap<TopicPartition, ListedTrace>>,
     /// `None` if no broker has used the directory.
     pub high_watermarks: Option<OffsetCheckpoint>,
+}
+
+/// What an exact listing shows of a log.
+#[derive(Clone, Copy, Debug)]
+pub struct ListedTrace {
+    pub topic_id: Uuid,
+    pub synced_end: Offset,
+    pub may_have_records: bool,
 }
 
 impl LogDir {
     /// Reads the traces. It must follow [`Self::begin_run`], and precede [`Self::load_all`].
     pub fn traces(&self) -> Result<Traces, StorageError> {
-        let (mut stored, mut futures) = (BTreeSet::new(), BTreeSet::new());
+        let (mut stored, mut futures) = (BTreeSet::new(), BTreeMap::new());
         for entry in self.disk().list(self.path()).during("list", || self.path().to_owned())? {
             let path = self.path().join(&entry.name);
-            let (found, partition) = match PartitionDir::parse(&entry.name).filter(|_| entry.is_dir) {
-                Some(PartitionDir::Live(partition)) => (&mut stored, partition),
-                Some(PartitionDir::Future(partition)) => (&mut futures, partition),
+            let (partition, is_future) = match PartitionDir::parse(&entry.name).filter(|_| entry.is_dir) {
+                Some(PartitionDir::Live(partition)) => (partition, false),
+                Some(PartitionDir::Future(partition)) => (partition, true),
                 _ => continue,
             };
-            if self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
-                || self.has_log_files(&path)?
-            {
-                found.insert(partition);
+            let has_files = self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
+                || self.has_log_files(&path)?;
+            if has_files && is_future {
+                futures.insert(partition, read_topic_id(self.disk(), &path)?);
+            } else if has_files {
+                stored.insert(partition);
             }
         }
         let (is_clean, is_of_last_run) = (self.clean_marker()?.is_some(), self.is_listing_of_last_run());
         let listed = self.shared.with_stored_checks(|file| {
             let logs = file.logs.iter().map(|(partition, log)| {
-                (partition.clone(), (log.topic_id, is_of_last_run || log.synced_end > Offset::ZERO))
+                let (topic_id, synced_end) = (log.topic_id, log.synced_end);
+                let may_have_records = is_of_last_run || synced_end > Offset::ZERO;
+                (partition.clone(), ListedTrace { topic_id, synced_end, may_have_records })
             });
             (is_of_last_run || is_clean && file.shutdown.is_some()).then(|| logs.collect())
         });
@@ -76,6 +89,21 @@ impl LogDir {
         let path = self.create_dir_of(partition)?.join(names::PARTITION_METADATA);
         let text = checkpoint::format_partition_metadata(topic_id);
         write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path)
+    }
+
+    /// Creates empty logs that are [replacements](crate::LogStatus::is_replacement) once they are loaded, each given as a
+    /// partition and its topic id.
+    pub fn create_replacements(&self, logs: &[(TopicPartition, Uuid)]) -> Result<(), StorageError> {
+        for (partition, topic_id) in logs {
+            // The marker comes first, because a directory without it would pass for an empty log.
+            let marker = ReplacementMarker { end: Offset::ZERO, reached: Offset::ZERO };
+            marker.create(self.disk(), &self.create_dir_of(partition)?)?;
+            self.replace_listed_log(partition, *topic_id)?;
+        }
+        if logs.is_empty() {
+            return Ok(());
+        }
+        self.disk().sync_dir(self.path()).during("sync", || self.path().to_owned())
     }
 
     /// Creates logs that have lost the offsets below their `end` and perhaps later ones, each given as a partition, its

@@ -54,7 +54,7 @@ impl Log {
             end: None,
             gap_before_last: None,
             last_gap: None,
-            kept_files: Vec::new(),
+
             dir,
             path,
             config,
@@ -214,7 +214,9 @@ impl Loader {
         // A snapshot after a lost tail would report the lost batches as duplicates.
         let intact_end = gaps.lost_tail.unwrap_or(end);
         self.remove_snapshots(|offset| offset > intact_end)?;
+        let replacement = self.find_replacement_marker(&entries)?;
         let (log, report) = self.into_log(partition, log_start, end, gaps)?;
+        replacement.into_iter().for_each(|marker| log.set_replacement(marker));
         log.integrity.state.lock().markers.all = markers;
         log.complete_changes();
         Ok((log, report))
@@ -271,7 +273,7 @@ impl Loader {
             loaded_at: options.now,
             snapshots: self.snapshots,
             roll_markers: self.roll_markers,
-            kept_files: self.kept_files,
+
             lost_tail: None,
             has_unknown_end: false,
             names: NameChanges::new(!self.options.clean),
@@ -410,7 +412,7 @@ impl Loader {
                 self.snapshots.push(offset);
             }
             self.roll_markers.extend(RollMarker::parse(&entry.name));
-            self.kept_files.extend(parse_offset_file(&entry.name, names::DAMAGED));
+
             for kind in &SEGMENT_KINDS[1..] {
                 let base = parse_offset_file(&entry.name, kind);
                 if let Some(base) = base.filter(|base| size_of(&offset_file(*base, names::LOG)).is_none()) {

@@ -36,7 +36,6 @@ pub(crate) struct Loader {
     pub(crate) gap_before_last: Option<Offset>,
     /// The start of any gap before that batch, also of one that compaction may have left.
     pub(crate) last_gap: Option<Offset>,
-    pub(crate) kept_files: Vec<Offset>,
     pub(crate) report: LoadReport,
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) snapshots: Vec<Offset>,

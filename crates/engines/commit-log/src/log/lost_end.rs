@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset, TopicPartition};
 
 use super::loader::Loader;
+use super::replacement_marker::ReplacementMarker;
 use super::{Log, SyncKind};
+use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::integrity::damage::{Damage, DamageKind, Flaw, Proof};
 use crate::listing::changes::Change;
@@ -98,6 +100,24 @@ impl Loader {
             && end > self.options.log_start
     }
 
+    /// Returns the marker among `entries` that still holds, and removes the others.
+    pub(super) fn find_replacement_marker(
+        &self,
+        entries: &[DirEntry],
+    ) -> Result<Option<ReplacementMarker>, StorageError> {
+        let mut found = None;
+        for marker in entries.iter().filter_map(|entry| ReplacementMarker::parse(&entry.name)) {
+            let last = self.segments.iter().rfind(|it| it.size_bytes() > 0);
+            let has_grown = last.is_some_and(|it| it.next_offset().map_or(true, |end| end > marker.end));
+            if has_grown || found.is_some() {
+                marker.remove(self.disk(), &self.path)?;
+            } else {
+                found = Some(marker);
+            }
+        }
+        Ok(found)
+    }
+
     /// Reports a log that ends too early, and returns the offset at which it continues.
     pub(super) fn check_end(
         &mut self,
@@ -149,32 +169,68 @@ impl Log {
     /// again as the leader. A log without batches has no epochs by which to repair a gap, so its election has given
     /// those offsets up, unless the tier has supplied the epochs. After an error the log is offline.
     pub fn continue_after_lost_end(&mut self, now: Millis) -> Result<(), StorageError> {
-        let Some(lost) = self.lost_end() else { return Ok(()) };
+        let Some(lost) = self.lost_end() else { return self.forget_lost_end() };
         if self.size_bytes() == 0 && !self.is_tiered() {
             tracing::warn!(partition = %self.partition(), end = %lost.end,
                 "becoming leader with an empty log, which has lost its records; their offsets are used again");
             self.or_offline(self.dir.note_missing(self.path(), &lost))?;
-            self.forget_lost_end();
-            return Ok(());
+            return self.forget_lost_end();
         }
-        let (segment, size) = (self.active.segment.clone(), self.active.size);
-        self.next_offset = lost.end;
+        self.add_lost_range(lost.end, Proof::Loss, now)
+    }
+
+    /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what followed
+    /// its end. After an error the log is offline.
+    pub fn stop_at_unknown_end(&mut self, now: Millis) -> Result<(), StorageError> {
+        // A crash has come between the range and the removal of the marker.
+        if self.check_end_is_known().is_err() {
+            return self.forget_lost_end();
+        }
+        let end = self.lost_end().map_or(self.log_end_offset() + 1, |lost| lost.end);
+        self.has_unknown_end = true;
+        self.add_lost_range(end, Proof::OpenEndedLoss, now)
+    }
+
+    /// Durably continues the log at `end`, after a gap.
+    fn add_lost_range(&mut self, end: Offset, proof: Proof, now: Millis) -> Result<(), StorageError> {
+        let (segment, size, lost) =
+            (self.active.segment.clone(), self.active.size, self.log_end_offset()..end);
+        self.next_offset = end;
         let rolled = self.roll(now);
         self.or_offline(rolled)?;
-        segment.add_damage(&Damage { proof: Proof::Loss, ..Damage::new(Flaw::Gap, size..size, lost) });
+        segment.add_damage(&Damage { proof, ..Damage::new(Flaw::Gap, size..size, lost) });
         if !self.producers.open_transactions().is_empty() {
             segment.set_staleness(Staleness::LacksMarker);
             segment.txn_index.mark_damaged();
         }
         // Recovery would take a gap after the recovery point for a lost tail.
         self.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| self.complete_sync(job.run()))?;
-        self.forget_lost_end();
-        self.or_offline(self.dir.checkpoint_checks())
+        self.integrity.state.lock().lost_end = Offset::ZERO;
+        self.or_offline(self.dir.checkpoint_checks())?;
+        self.forget_lost_end()
     }
 
-    /// Records that a leader or a mirror's source decides what follows the log's end.
-    pub fn forget_lost_end(&self) {
-        self.integrity.state.lock().lost_end = Offset::ZERO;
+    /// Records that a leader or a mirror's source decides what follows the log's end. After an error the log is
+    /// offline.
+    pub fn forget_lost_end(&self) -> Result<(), StorageError> {
+        let mut state = self.integrity.state.lock();
+        state.lost_end = Offset::ZERO;
+        let Some(marker) = state.replacement.take() else { return Ok(()) };
+        drop(state);
+        self.or_offline(marker.remove(self.files().disk(), self.path()))
+    }
+
+    /// Records durably that this future log takes the place of a lost one, which has had the offsets below `reached`.
+    pub fn mark_as_replacement(&mut self, reached: Offset) -> Result<(), StorageError> {
+        let marker = ReplacementMarker { end: self.log_end_offset(), reached };
+        marker.create(self.files().disk(), self.path())?;
+        self.set_replacement(marker);
+        Ok(())
+    }
+
+    pub(super) fn set_replacement(&self, marker: ReplacementMarker) {
+        let mut state = self.integrity.state.lock();
+        (state.lost_end, state.replacement) = (state.lost_end.max(marker.reached), Some(marker));
     }
 
     /// Fails while the next offset may have been used before.

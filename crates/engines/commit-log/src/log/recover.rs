@@ -188,7 +188,13 @@ impl Loader {
                 }
             }
             if end > from.offset {
-                self.dir.keep(segment, (index == at).then_some(from.position), from.offset..end)?;
+                match self.dir.keep(segment, (index == at).then_some(from.position), from.offset..end) {
+                    // A node must start on a full disk, and these bytes follow a write that a crash has torn.
+                    Err(error) if error.is_full() => {
+                        self.dir.note_missing(&self.path, &(from.offset..end))?
+                    }
+                    kept => kept?,
+                }
             }
         }
         Ok(())

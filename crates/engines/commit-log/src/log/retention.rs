@@ -38,7 +38,7 @@ impl Log {
     /// many. Files are renamed now and removed by [`Log::delete_job`] after `file.delete.delay.ms`.
     pub fn apply_retention(&mut self, now: Millis) -> Result<usize, StorageError> {
         self.check_online()?;
-        let result = self.retain_segments(now).and_then(|count| self.remove_kept_files().map(|()| count));
+        let result = self.retain_segments(now);
         self.or_offline(result)
     }
 

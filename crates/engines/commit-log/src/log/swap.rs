@@ -3,6 +3,7 @@
 //! The new files go from `.cleaned` to `.swap`, the last segment first. Then the old segments are deleted, and the new
 //! ones get their final names. The next start undoes a swap that has a `.cleaned` file left, and completes any other.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,8 +12,8 @@ use ottla_model::{Millis, Offset};
 use super::Log;
 use crate::error::{IoContext, StorageError};
 use crate::listing::changes::Change;
-use crate::names::{self, offset_file, parse_offset_file};
-use crate::segment::{Segment, remove_if_there};
+use crate::names;
+use crate::segment::Segment;
 
 impl Log {
     /// Returns the first base offset of a segment at or after `offset`, and rolls the active segment if there is none.
@@ -94,10 +95,13 @@ impl Log {
         self.end_change();
         let disk = self.files().disk();
         self.or_offline(disk.sync_dir(&self.path).during("sync", || self.path.clone()))?;
-        let files = disk.list(&self.path).during("list", || self.path.clone())?;
-        self.kept_files =
-            files.iter().filter_map(|file| parse_offset_file(&file.name, names::DAMAGED)).collect();
+
         recorded.and_then(|()| self.dir.checkpoint_checks())
+    }
+
+    /// Lists the files with the bytes that a repair has given up among the kept files.
+    pub(crate) fn remember_kept_files(&self, paths: impl Iterator<Item = PathBuf>) {
+        self.dir.kept.lock().extend(paths);
     }
 
     /// Returns the stored offset below which the log has been cleaned.
@@ -109,16 +113,5 @@ impl Log {
     pub(crate) fn reset_cleaner_offset(&self) -> Result<(), StorageError> {
         self.dir.checkpoint_checks()?;
         self.dir.lower_cleaner_offset(self.partition(), self.log_start_offset())
-    }
-
-    /// Removes the files with damaged bytes that the log start offset has passed.
-    pub(super) fn remove_kept_files(&mut self) -> Result<(), StorageError> {
-        let log_start = self.log_start_offset();
-        for offset in self.kept_files.extract_if(.., |offset| *offset < log_start) {
-            let path = self.path.join(offset_file(offset, names::DAMAGED));
-            tracing::info!(path = %path.display(), "deleting a file that was kept aside, because of the log start offset");
-            remove_if_there(self.dir.context.files.disk(), &path)?;
-        }
-        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, Monotonic, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset};
 
 use super::{Log, StagedBatches};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
@@ -38,6 +38,9 @@ impl Log {
 
     /// Truncates the log at `offset` or at its first segment, and keeps the removed batches aside. An election can give
     /// up their offsets, but this may be the last copy of the records.
+    ///
+    /// Errors: [`StorageError::Full`] if there is no room to keep them; the log is then unchanged. After any other error
+    /// the log is offline.
     pub fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.truncate(offset.max(self.local_start_offset()), Removed::KeptAside, now)
     }
@@ -55,6 +58,13 @@ impl Log {
             return self.truncate_fully_and_start_at(offset.min(self.log_start_offset()), now);
         };
         let kept = self.or_offline(self.truncation_point(&segment, offset))?;
+        if removed == Removed::KeptAside {
+            let end = self.segments.get(keep).map_or(self.log_end_offset(), |next| next.base_offset);
+            match self.dir.keep(&segment, Some(kept.position), offset..end) {
+                Err(error) if error.is_full() => return Err(error),
+                copied => self.or_offline(copied)?,
+            }
+        }
         let result = self.truncate_within(offset, segment, kept, removed, now);
         self.or_offline(result)
     }
@@ -68,6 +78,26 @@ impl Log {
             removed.and_then(|()| unless_disk_full(self.dir.lower_log_start(self.partition(), offset)));
         let result = lowered.and_then(|()| self.restart_at(offset, offset, now));
         self.or_offline(result)
+    }
+
+    /// Empties the log at its start, so that a follower in `epoch` fetches it again. The segments are kept aside as an
+    /// [outdated copy](crate::KeptFile::outdated_in). After an error the log is offline.
+    pub fn restart_beside_copy(&mut self, epoch: LeaderEpoch, now: Millis) -> Result<(), StorageError> {
+        self.write_staged()?;
+        let start = self.log_start_offset();
+        let mut keep_all = || {
+            self.announce(Change::End(Offset::ZERO))?;
+            self.prepare_truncation(start)?;
+            let mut end = self.log_end_offset();
+            // Highest first: a crash in between leaves a log without holes.
+            self.segments.iter().rev().try_for_each(|segment| {
+                let offsets = segment.base_offset..std::mem::replace(&mut end, segment.base_offset);
+                self.dir.keep_outdated(segment, &offsets, epoch)
+            })
+        };
+        let kept = keep_all();
+        self.or_offline(kept)?;
+        self.truncate_fully_and_start_at(start, now)
     }
 
     /// Returns the end of the batches and of the damaged ranges of `segment` that are below `offset`.
@@ -106,7 +136,6 @@ impl Log {
                     later.base_offset..std::mem::replace(&mut end, later.base_offset),
                 )?;
             }
-            self.dir.keep(&segment, Some(kept.position), offset..end)?;
         }
         // Removing a marker reopens its transaction, so nothing is stable until the producers are rebuilt.
         self.shared.last_stable.store(self.log_start_offset().0, Ordering::Release);

@@ -67,6 +67,7 @@ impl Log {
                 .map_or(start, |it| it.base_offset);
             segments.0[holder(&segments.0, first)].set_staleness(Staleness::LacksMarker);
         }
+        self.remember_kept_files(notes.losses.iter().map(|loss| loss.kept_file.clone()));
         self.swap_repaired(sources, std::mem::take(&mut segments.0), end, |log| {
             log.integrity.recompactions.fetch_add(notes.is_dirty.into(), Ordering::AcqRel);
             let lost = notes.losses.iter().map(|loss| loss.offsets.clone());

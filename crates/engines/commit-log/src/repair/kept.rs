@@ -1,13 +1,17 @@
 //! Files that are kept aside instead of being deleted, because they may have the last copy of acknowledged records.
 //!
-//! Those of a log are named `<first offset>.<last offset>.<number>.damaged`. An empty one only records that its offsets
-//! are gone. The range `0.-1` stands for unknown offsets. Nothing reads these files, and an operator may remove them.
+//! Those of a log are named `<first offset>.<last offset>.<number>.damaged`, and the bytes of a range that an operator
+//! has given up `<first offset>.damaged`. An empty one only records that its offsets are gone. The range `0.-1` stands
+//! for unknown offsets. A segment of an outdated copy has `outdated-<leader epoch>` before its number.
+//!
+//! Nothing reads these files. Only an operator, the log start offset or the topic's deletion removes one, except that
+//! an outdated copy goes once the replica is in sync again.
 
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ottla_model::{Millis, Offset, TopicPartition};
+use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use tracing::warn;
 
 use super::loss::copy_bytes;
@@ -18,10 +22,8 @@ use crate::log_dir::LogDir;
 use crate::names::{self, DAMAGED, offset_file};
 use crate::segment::{Segment, remove_if_there};
 
-/// Kept files give way when less than one in this many bytes of the disk is free.
-const FREE_SHARE_MIN: u64 = 10;
-/// This much is always enough. A large disk is not about to fill up when it reaches that share.
-const FREE_BYTES_ENOUGH: u64 = 4 << 30;
+/// The tag of a segment that a replica has set aside to fetch its log again.
+const OUTDATED: &str = "outdated-";
 const JOURNAL: &str = "journal";
 
 /// A file that is kept aside.
@@ -32,6 +34,14 @@ pub struct KeptFile {
     pub records: Option<(TopicPartition, Range<Offset>)>,
     pub bytes: u64,
     pub modified: Millis,
+}
+
+impl KeptFile {
+    /// Returns the leader epoch in which a replica has set this segment aside to fetch its log again.
+    pub fn outdated_in(&self) -> Option<LeaderEpoch> {
+        let mut parts = self.path.file_name()?.to_str()?.rsplit('.');
+        parts.nth(2)?.strip_prefix(OUTDATED)?.parse().ok().map(LeaderEpoch)
+    }
 }
 
 impl LogDir {
@@ -62,30 +72,45 @@ impl LogDir {
         files
     }
 
-    /// Removes the kept files whose offsets are below the log start, and others while the disk is nearly full.
-    pub fn release_kept_files(&self) -> Result<(), StorageError> {
-        for KeptFile { path, records, bytes, .. } in self.kept_files() {
-            let is_expired = records.is_some_and(|(log, offsets)| {
-                let start = self.shared.logs.lock().get(&log).map(|it| it.log_start_offset());
-                !offsets.is_empty() && start.is_some_and(|start| offsets.end <= start)
-            });
-            if is_expired || bytes > 0 && !self.shared.has_room_to_keep(0) {
-                let cause =
-                    if is_expired { "the log start offset has passed it" } else { "the disk is nearly full" };
-                warn!(path = %path.display(), bytes, "deleting a file that was kept aside, because {cause}");
-                remove_if_there(self.disk(), &path)?;
+    /// Removes the kept files whose offsets are below the log start, and the outdated copies of the logs that
+    /// `has_caught_up` with every committed record since the given epoch.
+    pub fn release_kept_files(
+        &self,
+        has_caught_up: impl Fn(&TopicPartition, LeaderEpoch) -> bool,
+    ) -> Result<(), StorageError> {
+        for file in self.kept_files() {
+            let Some((log, offsets)) = &file.records else { continue };
+            let start = self.shared.logs.lock().get(log).map(|it| it.log_start_offset());
+            if !offsets.is_empty() && start.is_some_and(|start| offsets.end <= start) {
+                self.delete_kept(&file, "the log start offset has passed it")?;
+            } else if file.outdated_in().is_some_and(|epoch| has_caught_up(log, epoch)) {
+                self.delete_kept(&file, "the replica has fetched its log again")?;
             }
         }
         Ok(())
     }
 
-    /// Moves the kept files of a log to the top of this directory, because the log has moved to another one.
+    /// Removes the kept files that the replicas of a deleted topic have left behind.
+    pub fn delete_kept_files(&self, topic: &str) -> Result<(), StorageError> {
+        let mut files = self.kept_files();
+        files.retain(|it| it.records.as_ref().is_some_and(|(log, _)| *log.topic == *topic));
+        files.iter().try_for_each(|file| self.delete_kept(file, "its topic is deleted"))
+    }
+
+    fn delete_kept(&self, KeptFile { path, bytes, .. }: &KeptFile, cause: &str) -> Result<(), StorageError> {
+        warn!(path = %path.display(), bytes, "deleting a file that was kept aside, because {cause}");
+        remove_if_there(self.disk(), path)
+    }
+
+    /// Moves the kept files of a log to the top of this directory, because the log is leaving it.
     pub fn detach_kept_files(&self, log: &TopicPartition) -> Result<(), StorageError> {
-        for KeptFile { path, records, .. } in self.kept_files() {
-            if let Some((_, offsets)) = records.filter(|(own, _)| own == log) {
-                self.shared.add_kept(&self.detached_stem(log, &offsets), |to| {
-                    self.disk().rename(&path, to).during("rename", || path.clone())
-                })?;
+        let paths = self.shared.kept.lock().clone();
+        for path in paths.iter().filter(|path| path.parent() != Some(self.path())) {
+            let Some((_, offsets)) = records_of(path).filter(|(own, _)| own == log) else { continue };
+            let rename = |to: &Path| self.disk().rename(path, to).during("rename", || path.clone());
+            // An operator may have deleted it.
+            if self.disk().modified_ms(path).is_ok() {
+                self.shared.add_kept(&self.detached_stem(log, &offsets), rename)?;
             }
         }
         Ok(())
@@ -106,7 +131,18 @@ impl LogDir {
 
     /// Records that a log is gone which may have had records that no other replica has.
     pub fn note_unknown_loss(&self, partition: &TopicPartition) -> Result<(), StorageError> {
-        self.shared.add_empty(&self.detached_stem(partition, &(Offset::ZERO..Offset::ZERO)))
+        let unknown = Offset::ZERO..Offset::ZERO;
+        let records = Some((partition.clone(), unknown.clone()));
+        if self
+            .shared
+            .kept
+            .lock()
+            .iter()
+            .any(|it| records_of(it) == records && self.disk().modified_ms(it).is_ok())
+        {
+            return Ok(());
+        }
+        self.shared.add_empty(&self.detached_stem(partition, &unknown))
     }
 
     fn detached_stem(&self, log: &TopicPartition, offsets: &Range<Offset>) -> PathBuf {
@@ -126,6 +162,8 @@ impl DirShared {
     }
 
     /// Keeps a copy of a segment's bytes from `position` on, or without one the file itself.
+    ///
+    /// Errors: [`StorageError::Full`] if there is no room for the copy. Nothing has changed then.
     pub(crate) fn keep(
         &self,
         segment: &Segment,
@@ -137,17 +175,37 @@ impl DirShared {
         else {
             return Ok(());
         };
+        let Some(position) = position else { return self.keep_segment(segment, &stem_of(dir, &offsets)) };
+        if disk.space(&self.path).is_ok_and(|(_, usable)| usable < size - position) {
+            return Err(StorageError::Full(self.path.clone()));
+        }
         self.add_kept(&stem_of(dir, &offsets), |path| {
-            let Some(position) = position else {
-                return segment
-                    .file()?
-                    .sync()
-                    .and_then(|()| disk.rename(&source, path))
-                    .during("rename", || source.clone());
-            };
             let file = disk.open(path, OpenMode::Create).during("create", || path.to_owned())?;
-            let end = if self.has_room_to_keep(size - position) { size } else { position };
-            unless_disk_full(copy_bytes(segment, position..end, (&*file, path), 0))
+            copy_bytes(segment, position..size, (&*file, path), 0)
+                .inspect_err(|_| drop(remove_if_there(disk, path)))
+        })
+    }
+
+    /// Keeps the file of a segment whose replica fetches its log again in `epoch`.
+    pub(crate) fn keep_outdated(
+        &self,
+        segment: &Segment,
+        offsets: &Range<Offset>,
+        epoch: LeaderEpoch,
+    ) -> Result<(), StorageError> {
+        let source = segment.log.path();
+        let Some(dir) = source.parent().filter(|_| segment.size_bytes() > 0) else { return Ok(()) };
+        self.keep_segment(segment, &stem_of(dir, offsets).with_added_extension(format!("{OUTDATED}{epoch}")))
+    }
+
+    fn keep_segment(&self, segment: &Segment, stem: &Path) -> Result<(), StorageError> {
+        let (disk, source) = (self.context.files.disk(), segment.log.path());
+        self.add_kept(stem, |path| {
+            segment
+                .file()?
+                .sync()
+                .and_then(|()| disk.rename(&source, path))
+                .during("rename", || source.clone())
         })
     }
 
@@ -170,9 +228,9 @@ impl DirShared {
 
     fn add_empty(&self, stem: &Path) -> Result<(), StorageError> {
         let disk = self.context.files.disk();
-        self.add_kept(stem, |path| {
+        unless_disk_full(self.add_kept(stem, |path| {
             disk.open(path, OpenMode::Create).map(drop).during("create", || path.to_owned())
-        })
+        }))
     }
 
     /// Lets `create` make a file with an unused name that begins with `stem`, and syncs the name.
@@ -184,17 +242,10 @@ impl DirShared {
         let (disk, dir) = (self.context.files.disk(), stem.parent().unwrap_or(&self.path));
         let mut paths = (0_u64..).map(|number| stem.with_added_extension(format!("{number}{DAMAGED}")));
         let path = paths.find(|path| disk.modified_ms(path).is_err()).expect("the numbers do not end");
-        unless_disk_full(create(&path).and_then(|()| {
-            warn!(path = %path.display(), "keeping a file aside; `ottla scrub status` lists it until you delete it");
-            self.kept.lock().insert(path);
-            disk.sync_dir(dir).during("sync", || dir.to_owned())
-        }))
-    }
-
-    fn has_room_to_keep(&self, bytes: u64) -> bool {
-        let is_low =
-            |(total, usable): (u64, u64)| usable < (total / FREE_SHARE_MIN).min(FREE_BYTES_ENOUGH) + bytes;
-        !self.reserve.lacks_blocks() && !self.context.files.disk().space(&self.path).is_ok_and(is_low)
+        create(&path)?;
+        warn!(path = %path.display(), "keeping a file aside; `ottla scrub status` lists it until you delete it");
+        self.kept.lock().insert(path);
+        disk.sync_dir(dir).during("sync", || dir.to_owned())
     }
 }
 
@@ -206,6 +257,7 @@ fn records_of(path: &Path) -> Option<(TopicPartition, Range<Offset>)> {
     let name = path.file_name()?.to_str()?;
     let (log, name) = name.split_once('@').or_else(|| Some((path.parent()?.file_name()?.to_str()?, name)))?;
     let mut numbers = name.split('.').map(|it| it.parse::<i64>().ok());
-    let (first, last) = (numbers.next()??, numbers.next()??);
+    let first = numbers.next()??;
+    let last = numbers.next()?.unwrap_or(first);
     Some((names::parse_topic_partition(log)?, Offset(first)..Offset(last.checked_add(1)?)))
 }

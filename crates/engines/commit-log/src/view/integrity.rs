@@ -14,6 +14,7 @@ use crate::integrity::damage::{Damage, RepairState, RepairStatus};
 use crate::integrity::known_gaps::KnownGaps;
 use crate::listing::changes::Markers;
 use crate::listing::format::ScrubState;
+use crate::log::replacement_marker::ReplacementMarker;
 use crate::names::METADATA_TOPIC;
 use crate::repair::exclusion::RewriteExclusion;
 use crate::segment::holder;
@@ -54,6 +55,8 @@ pub(crate) struct IntegrityState {
     pub markers: Markers,
     /// The end of the committed records that a replica has lost from the end of its log, or 0 once it follows a leader.
     pub lost_end: Offset,
+    /// Set while the log stands in for a lost one.
+    pub replacement: Option<ReplacementMarker>,
     /// The directory whose checkpoints have the log.
     pub dir: Option<Weak<dyn LogStartStore>>,
     /// The log start offset at the last of those checkpoints.
@@ -89,6 +92,11 @@ impl LogStatus {
     /// Returns the committed offsets that a replica has lost from the end of its log, until it leads or follows.
     pub fn lost_end(&self) -> Option<Range<Offset>> {
         Some(self.log_end_offset()..self.integrity.state.lock().lost_end).filter(|lost| !lost.is_empty())
+    }
+
+    /// Returns whether the log has replaced a lost one, and has neither led nor followed since.
+    pub fn is_replacement(&self) -> bool {
+        self.integrity.state.lock().replacement.is_some()
     }
 
     /// Returns the segments that have damaged ranges.

@@ -30,6 +30,13 @@ pub const STATE_LOST: &str = "lost";
 /// The cause of a lost range that may reach further than its last offset.
 pub const CAUSE_OPEN_END: &str = "the log may have had later offsets too, so it accepts no writes";
 
+/// The cause of the entry for the end that a replica has lost, while its partition has no leader.
+pub const CAUSE_LOST_END: &str = "the log has lost these committed records; unless another replica has them, the partition \
+    has no leader until you restore its files, or give up the offsets with `ottla elect unclean`";
+/// The cause of the entry for a replica that has lost its log, while its partition has no leader.
+pub const CAUSE_LOST_LOG: &str = "the log is lost, and may have had later offsets too; unless another eligible replica \
+    has kept its log, the partition has no leader until you restore its files, or run `ottla elect unclean`";
+
 /// Describes or starts the scrub of one broker's replicas, or gives up offsets of which no copy is left.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 20003, versions = "0", flexible = "0+")]

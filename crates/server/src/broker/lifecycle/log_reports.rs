@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, Uuid};
 use ottla_protocol::api::report_logs::{
-    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic,
+    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic, UNKNOWN_END,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -100,17 +100,20 @@ impl LogReporter {
         let end = impossible.map_or(end, |entry| entry.start_offset.min(end));
         // The latest epoch of a former leader may have no batch.
         let last_epoch = epochs.epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
+        // Any leader of a tiered log continues after its lost end.
+        let lost_end = handle.view().lost_end().filter(|_| !handle.view().is_tiered());
+        let lost_end_offset = match lost_end {
+            // The controller takes an empty log with a lost end for a replacement.
+            Some(lost) if !last_epoch.is_some() || !handle.view().is_replacement() => lost.end.0,
+            _ if handle.view().is_replacement() => UNKNOWN_END,
+            _ => 0,
+        };
         Some(ExtendedReportedLog {
             partition_index: index,
             leader_epoch: leader_epoch.0,
             last_epoch: last_epoch.0,
             end_offset: end.0,
-            // Any leader of a tiered log continues after its lost end.
-            lost_end_offset: handle
-                .view()
-                .lost_end()
-                .filter(|_| !handle.view().is_tiered())
-                .map_or(0, |it| it.end.0),
+            lost_end_offset,
         })
     }
 }

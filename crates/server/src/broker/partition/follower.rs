@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
-use ottla_replication::{EpochEnd, truncation_offset};
+use ottla_record::Batch;
+use ottla_replication::{CatchUp, CompactedResponse, EpochEnd, truncation_offset};
 use ottla_runtime::clock;
 use tracing::{info, warn};
 
@@ -70,6 +71,13 @@ impl Partition {
             FollowerTask::Correct(epoch, correction) => self.correct(epoch, correction, now),
             FollowerTask::Position(epoch) => self.follower_position(epoch),
         };
+        let result = match result {
+            Err(FollowError::Storage(error)) if error.is_full() && !self.log.is_offline() => {
+                self.report_failed_truncation(&error);
+                Err(FollowError::DiskFull(self.follower_log()))
+            }
+            result => result,
+        };
         results.push(ticket, (followed, result));
     }
 
@@ -95,13 +103,17 @@ impl Partition {
     /// Appends the leader's batches unchanged, and adopts the leader's high watermark and log start offset.
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
-        self.truncate_at_gap(now)?;
+        self.complete_truncations(now)?;
         if self.read_only.is_some() && self.starts_too_late(replicated.log_start, replicated.high_watermark) {
             self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
         if mem::replace(&mut self.replicated_in, replicated.epoch) != replicated.epoch {
-            self.log.forget_lost_end();
+            self.log.forget_lost_end()?;
+        }
+        self.lacks_room = false;
+        if self.log.config().cleanup_compact && self.restart_if_outdated(&replicated, now)? {
+            return Ok(self.follower_log());
         }
         let has_batches = !replicated.batches.is_empty() && !self.must_refetch(&replicated.batches);
         // A withdrawn replica leaves the reserve to those that are still needed.
@@ -121,6 +133,36 @@ impl Partition {
         }
         self.log.increment_log_start(replicated.log_start);
         if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
+    }
+
+    /// Empties a compacted log that may keep records whose tombstones or markers the leader has dropped during this
+    /// replica's absence. Returns whether it has.
+    fn restart_if_outdated(&mut self, replicated: &Replicated, now: Millis) -> Result<bool, FollowError> {
+        let mut next = self.log.log_end_offset();
+        let is_thinned = |batch: &Batch| {
+            let (header, expected) = (&batch.header, mem::replace(&mut next, batch.header.next_offset()));
+            let lacks_records =
+                header.base_offset > expected || header.record_count <= header.last_offset_delta;
+            lacks_records && expected < replicated.high_watermark
+        };
+        let response = CompactedResponse {
+            is_thinned: replicated.batches.iter().any(is_thinned),
+            is_log_empty: self.log.size_bytes() == 0,
+            is_eligible: self.is_eligible || self.is_in_sync(),
+            delete_retention_ms: self.log.config().delete_retention_ms,
+            lag_ms_max: self.context.lag_ms_max,
+        };
+        match self.absence.step(response, now, clock::steady()) {
+            CatchUp::Append => Ok(false),
+            CatchUp::AwaitMetadata => Err(FollowError::Behind),
+            CatchUp::Restart => {
+                warn!(partition = %self.handle.name,
+                    "fetching the whole log again, because the leader may have dropped tombstones that this replica \
+                     has missed; the old copy is kept aside until the replica is in sync");
+                self.log.restart_beside_copy(replicated.epoch, now)?;
+                Ok(true)
+            }
+        }
     }
 
     /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier
@@ -150,7 +192,7 @@ impl Partition {
         now: Millis,
     ) -> Result<FollowerLog, FollowError> {
         self.check_follows(epoch)?;
-        self.truncate_at_gap(now)?;
+        self.complete_truncations(now)?;
         match correction {
             Correction::Diverged(leader, log_start) => {
                 let local = self.log.view().end_offset_for_epoch(leader.epoch);
@@ -198,12 +240,31 @@ impl Partition {
         }
     }
 
+    /// Carries out the truncations that must precede any other change by a follower.
+    fn complete_truncations(&mut self, now: Millis) -> Result<(), StorageError> {
+        if self.lacks_room && self.log.is_tiered() {
+            self.set_aside_given_up()?;
+        }
+        self.truncate_at_gap(now)
+    }
+
+    /// Logs why the log cannot be truncated. A lack of room is logged once, because the follower tries again.
+    pub(super) fn report_failed_truncation(&mut self, error: &StorageError) {
+        let partition = &self.handle.name;
+        if !error.is_full() {
+            warn!(%partition, %error, "cannot truncate the log");
+        } else if !mem::replace(&mut self.lacks_room, true) {
+            warn!(%partition, %error,
+                "the replica does not follow its leader until the disk has room for the records that it must keep aside");
+        }
+    }
+
     /// Truncates the log at an unconfirmed gap, from which the follower has fetched. This waits for the leader's
     /// response, so that segments are deleted only when they can be fetched again.
     fn truncate_at_gap(&mut self, now: Millis) -> Result<(), StorageError> {
         let Some(offset) = self.log.unconfirmed_gap() else { return Ok(()) };
-        warn!(partition = %self.handle.name, %offset, "truncating at a gap in the log to fetch it from the leader");
         self.set_aside_from(offset, now)?;
+        warn!(partition = %self.handle.name, %offset, "truncating at a gap in the log to fetch it from the leader");
         self.log.truncate_to(offset, now)
     }
 
@@ -222,14 +283,21 @@ impl Partition {
 
     /// Forgets the end that the log has lost if a mirror's source or a rebuild from the store supplies its records.
     pub(super) fn leave_lost_end_to_source(&self) {
-        if self.read_only.is_some() || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC {
-            self.log.forget_lost_end();
+        if (self.read_only.is_some() || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC)
+            && let Err(error) = self.log.forget_lost_end()
+        {
+            warn!(partition = %self.handle.name, %error, "cannot continue the log after its lost records");
         }
     }
 
-    /// Keeps a new leader from using the offsets of committed records again.
-    pub(super) fn continue_after_lost_end(&mut self) {
-        if let Err(error) = self.log.continue_after_lost_end(clock::now()) {
+    /// Keeps a new leader from using the offsets of committed records again. The election of one among several
+    /// replicas has already accepted that a lost log may have had more.
+    pub(super) fn continue_after_lost_end(&mut self, replica_count: usize) {
+        let continued = match replica_count == 1 && !self.is_unclean && self.log.is_replacement() {
+            true => self.log.stop_at_unknown_end(clock::now()),
+            false => self.log.continue_after_lost_end(clock::now()),
+        };
+        if let Err(error) = continued {
             warn!(partition = %self.handle.name, %error, "cannot continue the log after its lost records");
         }
     }

@@ -25,6 +25,8 @@ pub struct TopicSettings {
     pub timing: Timing,
     /// `min.insync.replicas`
     pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`
+    pub is_unclean: bool,
     /// Whether the topic is tiered, and therefore not compacted although its `cleanup.policy` says so.
     pub skips_compaction: bool,
     /// `remote.replication.enable`
@@ -172,6 +174,7 @@ impl TopicSettings {
             durability,
             timing,
             min_insync_replicas: configs.get(topic_key!("min.insync.replicas")).max(1) as usize,
+            is_unclean: configs.get(topic_key!("unclean.leader.election.enable")),
             skips_compaction: has_policy("compact") && tiering.is_some(),
             is_replicated_remotely: configs.get(topic_key!("remote.replication.enable")) && !is_exempt(),
             throttled_leaders: ThrottledReplicas(

@@ -1,5 +1,7 @@
 //! Finds and reports the partitions whose logs a starting broker lacks, as after its disk was replaced.
 
+use std::collections::BTreeMap;
+
 use ottla_commit_log::{LogDir, StorageError, Traces};
 use ottla_metadata::configs::Layers;
 use ottla_metadata::{MetadataImage, PartitionRegistration};
@@ -8,29 +10,41 @@ use ottla_runtime::clock;
 use tracing::{info, warn};
 
 use super::Reconciler;
-use crate::broker::partition::TopicSettings;
+use crate::broker::partition::{PartitionHandle, TopicSettings};
 
-/// The missing logs that one directory is to report.
+/// The logs that a broker has lost.
 #[derive(Default)]
 pub(super) struct LostLogs {
+    /// What each opened directory is to create in their place.
+    pub by_dir: Vec<Substitutes>,
+    /// Those whose future logs take their place, each with an offset that it has reached.
+    pub futures: BTreeMap<TopicPartition, Offset>,
+    /// The number of those that the controller could still prefer to another replica.
+    pub eligible: usize,
+    /// The number of those that another replica will supply.
+    replicated: usize,
+}
+
+/// The logs that one directory is to create in place of lost ones.
+#[derive(Default)]
+pub(super) struct Substitutes {
     listed: Vec<(TopicPartition, Uuid)>,
     /// Each with an offset that it may have reached.
     unlisted: Vec<(TopicPartition, Uuid, Offset)>,
-    /// Those that were the last in sync. Nothing shows whether the other replicas have all of their records.
-    last_in_sync: Vec<TopicPartition>,
+    /// Those whose end an election or the tier must not take for that of the partition.
+    replacements: Vec<(TopicPartition, Uuid)>,
+    /// Those that were the last in sync, and may never have existed or have a source. Their partitions do not wait.
+    noted: Vec<TopicPartition>,
 }
 
-impl LostLogs {
+impl Substitutes {
     pub fn count(&self) -> usize {
         self.listed.len() + self.unlisted.len()
     }
 
-    pub fn replace(&self, dir: &LogDir) -> Result<(), StorageError> {
-        for partition in &self.last_in_sync {
-            if let Err(error) = dir.note_unknown_loss(partition) {
-                warn!(%partition, %error, "cannot record that the partition may have lost records");
-            }
-        }
+    pub fn create(&self, dir: &LogDir) -> Result<(), StorageError> {
+        self.noted.iter().for_each(|partition| note_unknown_loss(dir, partition));
+        dir.create_replacements(&self.replacements)?;
         self.listed
             .iter()
             .try_for_each(|(partition, topic_id)| dir.replace_listed_log(partition, *topic_id))?;
@@ -39,71 +53,142 @@ impl LostLogs {
 }
 
 /// What has become of the log of an assigned partition. Each number is the index of a directory.
+#[derive(Clone, Copy)]
 enum Fate {
-    /// It is in its place, is new, or may be in a directory that cannot be read.
-    Unremarkable,
+    /// It is in its place, or may be in a directory that cannot be read.
+    Present,
     Moved {
         from: usize,
         to: usize,
     },
-    /// The exact listing of this directory has it.
-    Listed(usize),
-    /// It has existed, and may have reached this offset.
-    Unlisted(usize, Offset),
+    /// Its directory shows that it has had no records.
+    New,
+    /// The exact listing of this directory has it, with this synced end.
+    Listed(usize, Offset),
+    /// This directory has a high watermark for it.
+    Checkpointed(usize, Offset),
+    /// The directory that the metadata names has been replaced, emptied or given up. This one takes the log.
+    Displaced(usize),
+    /// The metadata names no directory, and this one has never been used. A restore begins so.
+    Unassigned(usize),
+}
+
+/// A replica that the metadata assigns to this broker.
+struct Assigned<'a> {
+    name: TopicPartition,
+    topic_id: Uuid,
+    known: &'a PartitionRegistration,
 }
 
 /// Returns whether a log continues after what the store or a mirror's source has.
 pub(super) fn has_source(topic: &str, settings: &TopicSettings) -> bool {
-    settings.log.tiering.is_some()
-        || topic == ottla_tier::METADATA_TOPIC
-        || settings.mirror.as_ref().is_some_and(|it| it.state.is_read_only())
+    settings.log.tiering.is_some() || has_complete_source(topic, settings)
+}
+
+/// As [`has_source`], without a tier, which lacks the last records.
+fn has_complete_source(topic: &str, settings: &TopicSettings) -> bool {
+    topic == ottla_tier::METADATA_TOPIC || settings.mirror.as_ref().is_some_and(|it| it.state.is_read_only())
 }
 
 fn has_other_in_sync(known: &PartitionRegistration, node_id: NodeId) -> bool {
     known.isr.iter().chain(&known.elr).chain(&known.last_known_elr).any(|id| *id != node_id)
 }
 
-/// Returns an offset that a missing log may have reached, unless its directory shows that it had no records.
-fn unlisted_end(traces: &Traces, partition: &TopicPartition) -> Option<Offset> {
-    match (&traces.listed, &traces.high_watermarks) {
-        (Some(_), _) => None,
-        (None, Some(ends)) => ends.get(partition).copied().filter(|end| *end > Offset::ZERO),
-        (None, None) => Some(Offset(1)),
+/// Returns whether a replica's log may decide where its partition continues, or would have.
+fn is_decisive(known: &PartitionRegistration, node_id: NodeId) -> bool {
+    known.replicas.len() == 1
+        || !known.has_leader()
+        || known.is_eligible(node_id)
+        || known.was_last_eligible(node_id)
+}
+
+fn warn_of_empty_restart(partition: &TopicPartition) {
+    warn!(%partition,
+        "the partition restarts empty, and any records that it had are lost: its log is missing, and no other replica \
+         is in sync. If you have the old directory, stop the broker and restore it");
+}
+
+fn note_unknown_loss(dir: &LogDir, partition: &TopicPartition) {
+    if let Err(error) = dir.note_unknown_loss(partition) {
+        warn!(%partition, %error, "cannot record that the partition may have lost records");
     }
 }
 
 impl Reconciler {
-    /// Returns the lost logs for each opened directory, and hands the entries of moved logs to their directories.
-    pub(super) fn find_lost_logs(&self, image: &MetadataImage, layers: &Layers) -> Vec<LostLogs> {
+    /// Returns the lost logs, and hands the entries of moved logs to their directories.
+    pub(super) fn find_lost_logs(&self, image: &MetadataImage, layers: &Layers) -> LostLogs {
         let (dirs, node_id) = (self.log_dirs.opened(), self.broker.node_id);
-        let mut lost = Vec::from_iter(dirs.iter().map(|_| LostLogs::default()));
+        let by_dir = dirs.iter().map(|_| Substitutes::default()).collect();
+        let mut lost = LostLogs { by_dir, ..LostLogs::default() };
         let readable = dirs.iter().enumerate().filter_map(|(at, it)| Some((at, it.dir.traces().ok()?)));
         let readable = Vec::from_iter(readable);
         for topic in image.topics.iter() {
-            let settings = || TopicSettings::resolve(layers, image, &topic.name);
-            let has_source = || has_source(&topic.name, &settings());
-            // A tier lacks the last records, whose offsets only the listing shows.
-            let needs_end = || !has_source() || settings().log.tiering.is_some();
             for (&index, known) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&node_id)) {
-                let (name, is_only) =
-                    (TopicPartition::new(topic.name.clone(), index), known.replicas.len() == 1);
+                let name = TopicPartition::new(topic.name.clone(), index);
+                let has_future =
+                    readable.iter().any(|(_, it)| it.futures.get(&name) == Some(&Some(topic.id)));
                 match self.fate(&readable, &name, topic.id, known) {
+                    Fate::Present => {}
                     Fate::Moved { from, to } => dirs[to].dir.adopt_entry(&dirs[from].dir, &name),
-                    // An election needs to know how far the log has reached.
-                    Fate::Listed(at) if (is_only || !known.has_leader()) && needs_end() => {
-                        lost[at].listed.push((name, topic.id));
+                    Fate::New if !has_future && has_other_in_sync(known, node_id) => {}
+                    Fate::New if !has_future => warn_of_empty_restart(&name),
+                    fate => {
+                        let settings = TopicSettings::resolve(layers, image, &topic.name);
+                        let replica = Assigned { name, topic_id: topic.id, known };
+                        self.add_lost_log(&mut lost, replica, &settings, (fate, has_future));
                     }
-                    Fate::Unlisted(at, end) if is_only && !has_source() => {
-                        lost[at].unlisted.push((name, topic.id, end))
-                    }
-                    Fate::Unlisted(at, _) if !is_only && !has_other_in_sync(known, node_id) => {
-                        lost[at].last_in_sync.push(name)
-                    }
-                    _ => {}
                 }
             }
         }
+        if lost.replicated > 0 {
+            info!(partitions = lost.replicated, "fetching missing logs from other replicas");
+        }
         lost
+    }
+
+    /// Decides what takes the place of a missing log.
+    fn add_lost_log(
+        &self,
+        lost: &mut LostLogs,
+        Assigned { name, topic_id, known }: Assigned<'_>,
+        settings: &TopicSettings,
+        (fate, has_future): (Fate, bool),
+    ) {
+        let (node_id, is_only) = (self.broker.node_id, known.replicas.len() == 1);
+        // The controller itself removes a replica from the ELR if its directory has gone.
+        let has_dir = self.log_dirs.online().any(|dir| dir.is_assigned(known.directory(node_id)));
+        lost.eligible += usize::from(has_dir && known.is_eligible(node_id) && !is_only);
+        let is_tiered = settings.log.tiering.is_some();
+        let has_complete_source = has_complete_source(&name.topic, settings);
+        let (at, reached) = match fate {
+            Fate::Listed(at, end) | Fate::Checkpointed(at, end) => (at, end),
+            Fate::Displaced(at) | Fate::Unassigned(at) => (at, Offset::ZERO),
+            Fate::Present | Fate::Moved { .. } | Fate::New => (0, Offset::ZERO),
+        };
+        if has_future && is_decisive(known, node_id) {
+            // Only the log of an only replica is known to have had no uncommitted records.
+            lost.futures.insert(name, if is_only { reached } else { Offset::ZERO });
+            return;
+        }
+        let (substitutes, is_listed) = (&mut lost.by_dir[at], matches!(fate, Fate::Listed(..)));
+        // An election needs to know how far the log has reached, and a tier does not show that.
+        if is_listed && (is_only || !known.has_leader()) && (is_tiered || !has_complete_source) {
+            substitutes.listed.push((name.clone(), topic_id));
+        }
+        if is_only && !is_tiered && !has_complete_source {
+            substitutes.unlisted.extend((!is_listed).then_some((name, topic_id, reached.max(Offset(1)))));
+        } else if is_decisive(known, node_id) && !has_complete_source && !matches!(fate, Fate::Unassigned(_))
+        {
+            warn!(partition = %name,
+                "the log is missing, and may have had records that no other replica has. If you have the old \
+                 directory, stop the broker and restore it");
+            substitutes.replacements.push((name, topic_id));
+        } else if has_other_in_sync(known, node_id) {
+            lost.replicated += 1;
+        } else {
+            warn_of_empty_restart(&name);
+            substitutes.noted.extend((!is_only && !is_listed).then_some(name));
+        }
     }
 
     /// `readable` has the traces of each directory that can be read, with its index.
@@ -116,11 +201,11 @@ impl Reconciler {
     ) -> Fate {
         let (dirs, assigned) = (self.log_dirs.opened(), known.directory(self.broker.node_id));
         let is_assigned = |at: usize| dirs[at].is_assigned(assigned);
-        let entry = |it: &Traces| it.listed.as_ref()?.get(name).copied().filter(|(id, _)| *id == topic_id);
-        let listed = readable.iter().find_map(|(at, it)| Some((*at, it, entry(it)?.1)));
+        let entry = |it: &Traces| it.listed.as_ref()?.get(name).copied().filter(|it| it.topic_id == topic_id);
+        let listed = readable.iter().find_map(|(at, it)| Some((*at, it, entry(it)?)));
         // A future log is complete once the metadata names its directory.
         let has_log = |(at, it): &&(usize, Traces)| {
-            it.stored.contains(name) || it.futures.contains(name) && is_assigned(*at)
+            it.stored.contains(name) || it.futures.contains_key(name) && is_assigned(*at)
         };
         if let Some((to, found)) = readable.iter().find(has_log) {
             let is_moved = found.stored.contains(name) && entry(found).is_none();
@@ -128,53 +213,48 @@ impl Reconciler {
                 Some((from, source, _)) if is_moved && !source.stored.contains(name) => {
                     Fate::Moved { from, to: *to }
                 }
-                _ => Fate::Unremarkable,
+                _ => Fate::Present,
             };
         }
         let is_partial = self.log_dirs.any_offline() || readable.len() < dirs.len();
         if is_partial && assigned != Some(Uuid::ONE) && !readable.iter().any(|(at, _)| is_assigned(*at)) {
-            return Fate::Unremarkable;
-        } else if let Some((at, _, had_records)) = listed {
-            return if had_records { Fate::Listed(at) } else { Fate::Unremarkable };
+            return Fate::Present;
+        } else if let Some((at, _, entry)) = listed {
+            return if entry.may_have_records { Fate::Listed(at, entry.synced_end) } else { Fate::New };
         }
         let is_unknown = assigned.is_none_or(|id| id.is_reserved());
         let mut homes = readable.iter().filter(|(at, _)| is_unknown || is_assigned(*at)).peekable();
-        let found = match homes.peek() {
-            Some(_) => homes.find_map(|(at, it)| Some((*at, unlisted_end(it, name)?))),
-            // The directory has been replaced or given up.
-            None => readable.iter().min_by_key(|(_, it)| it.stored.len()).map(|(at, _)| (*at, Offset(1))),
+        if homes.peek().is_none() {
+            let emptiest = readable.iter().min_by_key(|(_, it)| it.stored.len());
+            return emptiest.map_or(Fate::Present, |(at, _)| Fate::Displaced(*at));
+        }
+        let fate_in = |(at, traces): &(usize, Traces)| match (&traces.listed, &traces.high_watermarks) {
+            (Some(_), _) => None,
+            (None, Some(ends)) => {
+                ends.get(name).filter(|end| **end > Offset::ZERO).map(|end| Fate::Checkpointed(*at, *end))
+            }
+            (None, None) if is_unknown => Some(Fate::Unassigned(*at)),
+            (None, None) => Some(Fate::Displaced(*at)),
         };
-        found.map_or(Fate::Unremarkable, |(at, end)| Fate::Unlisted(at, end))
+        homes.find_map(fate_in).unwrap_or(Fate::New)
     }
 
-    /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.
-    /// Returns the number of missing logs that the controller could prefer to another replica.
-    pub(super) fn report_missing_logs(&self, image: &MetadataImage) -> usize {
-        let (mut replicated, mut eligible) = (0, 0);
-        for topic in image.topics.iter() {
-            for (&index, known) in &topic.partitions {
-                let partition = TopicPartition::new(topic.name.clone(), index);
-                if !self.may_create(topic.id, index, known) || self.loaded.contains_key(&partition) {
-                    continue;
-                }
-                // The controller itself removes a replica from the ELR if its directory has gone.
-                let assigned = known.directory(self.broker.node_id);
-                let has_dir = self.log_dirs.online().any(|dir| dir.is_assigned(assigned));
-                let is_eligible =
-                    has_dir && known.elr.iter().chain(&known.isr).any(|id| *id == self.broker.node_id);
-                eligible += usize::from(is_eligible && known.replicas.len() > 1);
-                if has_other_in_sync(known, self.broker.node_id) {
-                    replicated += 1;
-                } else {
-                    warn!(%partition,
-                        "the partition restarts empty, and any records that it had are lost: its log is missing, and \
-                         no other replica is in sync. If you have the old directory, stop the broker and restore it");
-                }
-            }
+    /// Leaves a note if a partition continues without the log that this replica has lost, and no operator has decided
+    /// that. Ottla's controller waits for one, unless the topic allows unclean elections.
+    pub(super) fn note_unconsented_loss(
+        &self,
+        handle: &PartitionHandle,
+        known: &PartitionRegistration,
+        settings: &TopicSettings,
+    ) {
+        let node_id = self.broker.node_id;
+        let continues = known.leader == node_id || known.has_leader() && known.was_last_eligible(node_id);
+        if !continues || !handle.view().is_replacement() {
+            return;
         }
-        if replicated > 0 {
-            info!(partitions = replicated, "fetching missing logs from other replicas");
+        let waits = known.replicas.len() == 1 || self.broker.controller.takes_log_reports();
+        if let Some(dir) = self.log_dirs.by_id(handle.dir_id).filter(|_| settings.is_unclean || !waits) {
+            note_unknown_loss(&dir.dir, &handle.name);
         }
-        eligible
     }
 }

@@ -14,7 +14,9 @@ fn plan_has_only_the_offsets_of_its_scope_and_every_broker_with_damage_there() {
         reports.add(NodeId(id), Ok(ScrubResponse { damage, ..Default::default() }));
     }
     let plan = |index, scope| {
-        let plan = LossPlan::new(&reports, &TopicPartition::new("t", index), scope)?;
+        let plan = LossPlan::all(&reports, scope)
+            .into_iter()
+            .find(|it| it.partition == TopicPartition::new("t", index))?;
         Some((
             ottla_admin::scrub::describe_offsets(&plan.offsets),
             ottla_admin::selection::ids(&plan.brokers),

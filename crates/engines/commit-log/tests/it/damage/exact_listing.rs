@@ -142,14 +142,14 @@ fn cleaner_offset_counts_only_with_its_checksum() {
 }
 
 #[test]
-fn committed_records_are_kept_aside_until_the_disk_is_nearly_full() {
+fn committed_records_are_kept_aside_also_on_a_nearly_full_disk() {
     let (disk, _dir, mut log) = running(&settings());
     let removed: Vec<u8> = read_all(&log, Offset(3), 1).into_iter().flat_map(|it| it.bytes).collect();
     log.set_aside_from(Offset(3), NOW).unwrap();
     assert_eq!(log.log_end_offset(), Offset(3));
     let disk = disk.crash(CrashImage::LoseUnsynced);
     let (dir, _log) = start(&disk, &settings(), (1, 2), false);
-    dir.release_kept_files().unwrap();
+    dir.release_kept_files(|_, _| true).unwrap();
     let kept = dir
         .kept_files()
         .into_iter()
@@ -157,9 +157,58 @@ fn committed_records_are_kept_aside_until_the_disk_is_nearly_full() {
     assert_eq!(Vec::from_iter(kept), removed);
     let count = dir.kept_files().len();
     disk.inject(SimFault::Full(disk.used_bytes() + 10));
-    dir.release_kept_files().unwrap();
-    let (total, usable) = dir.space().unwrap();
-    assert!(dir.kept_files().len() < count && usable >= total / 10);
+    dir.release_kept_files(|_, _| true).unwrap();
+    assert_eq!(dir.kept_files().len(), count);
+}
+
+#[test]
+fn log_stays_unchanged_until_there_is_room_to_keep_its_records_aside() {
+    let (disk, dir, mut log) = running(&settings());
+    let (end, files) = (log.log_end_offset(), file_names(&disk));
+    disk.inject(SimFault::Full(disk.used_bytes() + 10));
+    assert!(log.set_aside_from(Offset(3), NOW).unwrap_err().is_full());
+    assert_eq!((log.is_offline(), log.log_end_offset(), file_names(&disk)), (false, end, files));
+    disk.inject(SimFault::Full(disk.used_bytes() * 2));
+    log.set_aside_from(Offset(3), NOW).unwrap();
+    assert!(dir.kept_files().iter().all(|it| it.bytes > 0) && log.log_end_offset() == Offset(3));
+}
+
+#[test]
+fn outdated_copy_is_kept_until_the_replica_has_caught_up() {
+    let (disk, _dir, mut log) = running(&compacted());
+    let size = log.size_bytes();
+    log.restart_beside_copy(LeaderEpoch(7), NOW).unwrap();
+    let (dir, log) = start(&disk.crash(CrashImage::LoseUnsynced), &compacted(), (1, 2), false);
+    assert_eq!((log.log_end_offset(), proofs(&log)), (Offset::ZERO, vec![]));
+    dir.release_kept_files(|_, _| false).unwrap();
+    assert_eq!(dir.kept_files().iter().map(|it| it.bytes).sum::<u64>(), size);
+    dir.release_kept_files(|log, epoch| (log, epoch) == (&tp(), LeaderEpoch(7))).unwrap();
+    assert_eq!(dir.kept_files(), []);
+}
+
+#[test]
+fn replacement_stays_one_across_restarts_until_it_follows_or_its_files_are_restored() {
+    let (old, dir, log) = running(&settings());
+    let topic_id = log.topic_id().unwrap();
+    stop(&dir, log);
+    for is_restored in [false, true] {
+        let disk = SimDisk::new();
+        open_dir(disk.clone(), DIR).create_replacements(&[(tp(), topic_id)]).unwrap();
+        let restart = |disk: &SimDisk, id| {
+            let disk = disk.crash(CrashImage::LoseUnsynced);
+            let dir = open_dir(disk.clone(), DIR);
+            dir.begin_run(Run { id, previous_id: Some(id - 1), has_claim: false });
+            (load_dir(&dir, &settings()).logs.pop().unwrap(), disk)
+        };
+        let (log, disk) = restart(&restart(&disk, 2).1, 3);
+        assert!(log.is_replacement());
+        match is_restored {
+            true => file_names(&old).iter().for_each(|name| write(&disk, name, &read(&old, name))),
+            false => log.forget_lost_end().unwrap(),
+        }
+        disk.sync_all(Path::new(DIR)).unwrap();
+        assert!(!restart(&disk, 4).0.is_replacement());
+    }
 }
 
 #[test]

@@ -62,10 +62,13 @@ fn kept_file_is_removed_when_the_log_start_passes_it() {
     flip_records(&disk, &log, &[9]);
     scrub(&log);
     give_up(&dir, &mut log).unwrap();
-    let (disk, _dir, mut log) = restart(&disk, &settings());
+    let listed = |dir: &LogDir| Vec::from_iter(dir.kept_files().into_iter().map(|it| it.records));
+    assert_eq!(listed(&dir), [Some((tp(), Offset(9)..Offset(10)))]);
+    let (disk, dir, mut log) = restart(&disk, &settings());
+    assert_eq!(listed(&dir).len(), 1);
     for (log_start, is_kept) in [(9, true), (10, false)] {
         log.delete_records(Offset(log_start)).unwrap();
-        log.apply_retention(NOW).unwrap();
+        dir.release_kept_files(|_, _| false).unwrap();
         assert_eq!(file_names(&disk).contains(&"00000000000000000009.damaged".to_owned()), is_kept);
     }
 }

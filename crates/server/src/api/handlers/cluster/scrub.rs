@@ -27,8 +27,6 @@ use crate::broker::Broker;
 use crate::broker::log_dirs::checkpoint_all;
 
 const METADATA_CAUSE: &str = "the metadata log is not repaired automatically";
-const LOST_END_CAUSE: &str = "the log has lost these committed records; unless another replica has them, the partition \
-    has no leader until you restore its files, or give up the offsets with `ottla elect unclean`";
 
 type Failure = (ErrorCode, String);
 
@@ -213,7 +211,12 @@ fn describe(broker: &Broker, access: Access<'_>, selection: &Selection<'_>, resp
 
 /// Returns the entry for the end that a replica has lost, while an election has yet to decide what follows.
 fn lost_end(broker: &Broker, dir: &LogDir, log: &LogView) -> Option<ScrubDamage> {
-    let (offsets, name, image) = (log.lost_end()?, log.partition(), broker.image());
+    let (name, image, end) = (log.partition(), broker.image(), log.log_end_offset());
+    let (offsets, cause) = match log.lost_end() {
+        Some(lost) => (lost, CAUSE_LOST_END),
+        None if log.is_replacement() => (end..end + 1, CAUSE_LOST_LOG),
+        None => return None,
+    };
     let known = image.topics.by_name(&name.topic)?.partitions.get(&name.partition)?;
     (!known.has_leader()).then(|| ScrubDamage {
         topic: Str::from(&*name.topic),
@@ -224,7 +227,7 @@ fn lost_end(broker: &Broker, dir: &LogDir, log: &LogView) -> Option<ScrubDamage>
         state: RepairState::Waiting.name().into(),
         file: absolute(&dir.path().join(name.to_string())),
         since_ms: clock::now().0,
-        cause: Some(LOST_END_CAUSE.into()),
+        cause: Some(cause.into()),
         ..Default::default()
     })
 }

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use ottla_commit_log::LocalStart;
 use ottla_commit_log::producer_state::ProducerState;
+use ottla_commit_log::{LocalStart, StorageError};
 use ottla_metadata::LeaderRecoveryState;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Offset};
 use ottla_replication::Registration;
@@ -34,7 +34,7 @@ impl Partition {
         now: Monotonic,
     ) {
         if self.log.is_tiered() && self.handle.leadership().epoch != registration.leader_epoch {
-            self.set_aside_given_up();
+            self.set_aside_given_up().unwrap_or_else(|error| self.report_failed_truncation(&error));
         }
         let (log, handle, epoch) = (&self.log, &self.handle, registration.leader_epoch);
         if registration.leader.is_some() && registration.leader != self.context.node_id {
@@ -67,34 +67,36 @@ impl Partition {
 
     /// Sets aside the records that an operator has given up while this replica was down or stalled. Its leader
     /// epochs would not show that they differ from the tier's.
-    fn set_aside_given_up(&mut self) {
+    pub(in crate::broker::partition) fn set_aside_given_up(&mut self) -> Result<(), StorageError> {
         let (id, name) = (self.handle.topic_id, &self.handle.name);
         let Some((epoch, offset)) = self.context.image.load().configs.given_up_for_tier(id, name.partition)
         else {
-            return;
+            return Ok(());
         };
         let offset = offset.max(self.log.local_start_offset());
-        if offset < self.log.log_end_offset()
-            && self.log.epochs().epoch_of(offset).is_none_or(|it| it < epoch)
+        if offset >= self.log.log_end_offset()
+            || self.log.epochs().epoch_of(offset).is_some_and(|it| it >= epoch)
         {
-            warn!(partition = %name, %offset, "setting aside the records that an operator has given up for the tier's");
-            self.may_lack_tier = true;
-            if let Err(error) = self.log.set_aside_from(offset, clock::now()) {
-                warn!(partition = %name, %error, "cannot truncate the log");
-            }
+            return Ok(());
         }
+        self.may_lack_tier = true;
+        self.log.set_aside_from(offset, clock::now())?;
+        warn!(partition = %name, %offset, "setting aside the records that an operator has given up for the tier's");
+        Ok(())
     }
 
     /// Returns whether the log is empty, has lost its end, has been in a conflict, or has been chosen uncleanly.
     pub fn is_log_suspect(&self) -> bool {
-        self.log.log_start_offset() == self.log.log_end_offset()
-            || self.log.lost_end().is_some()
-            || self.may_lack_tier
+        self.log.log_start_offset() == self.log.log_end_offset() || self.has_lost_end() || self.may_lack_tier
     }
 
     /// Returns whether an empty log may have replaced one with records.
     pub fn may_be_lost(&self) -> bool {
-        self.is_new || self.log.lost_end().is_some()
+        self.is_new || self.has_lost_end()
+    }
+
+    fn has_lost_end(&self) -> bool {
+        self.log.lost_end().is_some() || self.log.is_replacement()
     }
 
     pub(super) fn set_awaited(&mut self, registration: Option<Registration>) {

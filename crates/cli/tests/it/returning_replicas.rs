@@ -1,0 +1,81 @@
+//! A replica that returns after an absence gets the leader's log, and keeps what may be the last copy of a record.
+
+use ottla_poll::until;
+
+use crate::commands::{json, produce};
+use crate::processes::{BROKERS, Cluster};
+
+/// Deletes the key `a` and changes `b` while broker 5 is down, and waits until the leader has `compacted` records.
+/// Returns the cluster with broker 5 as the leader.
+fn return_after_compaction(delete_retention_ms: i64, compacted: &str) -> Cluster {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    cluster.run("configs set broker default log.cleaner.backoff.ms=20");
+    cluster.run(&format!(
+        "topics create c --assignment 4:5 --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
+         --config segment.ms=1 --config max.compaction.lag.ms=1 --config delete.retention.ms={delete_retention_ms}"
+    ));
+    let write = |cluster: &Cluster, key: &str, value: &str| {
+        produce(
+            &cluster.bootstrap(),
+            "produce c --json",
+            &format!("{{\"key\":\"{key}\",\"value\":{value}}}\n"),
+        );
+    };
+    write(&cluster, "a", "1");
+    assert!(cluster.stop(5));
+    [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(&cluster, key, value));
+    until(|| {
+        write(&cluster, "z", "1");
+        cluster.run("consume c --until-end -f %k").trim_end_matches('z') == compacted
+    });
+    cluster.launch(&[5]);
+    until(|| cluster.passes("cluster health"));
+    assert!(cluster.stop(4));
+    cluster
+}
+
+#[test]
+fn follower_fetches_its_log_again_if_it_may_have_missed_a_tombstone() {
+    let cluster = return_after_compaction(0, "b");
+    assert_eq!(cluster.run("consume c --until-end -f %k").trim_end_matches('z'), "b");
+    until(|| json(&cluster.bootstrap(), "scrub status")["kept_files"].as_array().unwrap().is_empty());
+}
+
+#[test]
+fn follower_keeps_its_log_after_a_short_absence() {
+    let cluster = return_after_compaction(3_600_000, "ab");
+    assert!(!cluster.log(5).contains("fetching the whole log again"));
+}
+
+#[test]
+fn removed_replica_leaves_its_kept_files_until_the_topic_is_deleted() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    assert!(cluster.stop(5));
+    cluster.write();
+    assert!(cluster.stop(4));
+    cluster.launch(&[5]);
+    until(|| cluster.passes("elect unclean t --yes"));
+    cluster.launch(&[4]);
+    let kept = || json(&cluster.bootstrap(), "scrub status")["kept_files"].take();
+    until(|| cluster.passes("cluster health") && kept()[0]["kind"] == "records");
+    let plan =
+        crate::commands::file(r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[5]}]}"#);
+    cluster.run(&format!("reassign execute {}", plan.path().display()));
+    cluster.await_log(4, "deleting the partition's log");
+    assert!(cluster.run("cluster health --wait 60s").contains("broker 4 has removed offset 1 from t-0"));
+    cluster.run("topics delete t --yes");
+    until(|| kept()[0].is_null());
+}
+
+#[test]
+fn follower_passes_a_gap_at_the_end_of_its_leaders_log() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    assert!(cluster.stop(5) && cluster.stop(4));
+    // The leader's log ends at offset 3, and its last batch at offset 1.
+    cluster.shell("rm a4/.ottla-checks && touch a4/t-0/00000000000000000003.log");
+    cluster.launch(&BROKERS);
+    cluster.await_brokers();
+    until(|| cluster.partition("t")["isr"].as_array().unwrap().len() == 2);
+    cluster.write();
+    assert_eq!(cluster.run("consume t --until-end -f %o"), "03");
+}
