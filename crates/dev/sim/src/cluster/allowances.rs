@@ -19,7 +19,7 @@ pub enum Allowance {
     PowerFailure,
     /// A record is missing after an unclean election that an operator or the topic's config has allowed.
     UncleanElection,
-    /// A record is missing at an offset that an operator has given up.
+    /// A record is missing at an offset that an operator has given up, or has an outcome that the operator let be guessed.
     AcceptedLoss,
     /// A record is missing or aborted after a failover, before which the mirror had not made it readable.
     Failover,
@@ -46,51 +46,6 @@ pub enum Allowance {
 /// A defect that has not been fixed yet. Each is recognised by its symptom together with its cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum KnownFault {
-    /// After the disks of all in-sync replicas were replaced, an empty replica is elected without consent.
-    ReplacedDisksRestartOffsets,
-    /// A tiered partition that has lost its last local copy continues after its tier without a report.
-    TieredEndIsUsedAgain,
-    /// Only a consumer notices that the store lacks a segment.
-    LostObjectsAreSilent,
-    /// A replica that must continue after a segment that the store has lost never does, and no command ends that.
-    LostSegmentBlocksStart,
-    /// A follower with a gap from a power failure stalls if its leader has those offsets only in the tier.
-    TieredGapStallsFollower,
-    /// Followers never pass a gap at the end of their leader's log, and too small an ISR prevents the next append.
-    GapAtEndStallsFollowers,
-    /// A new leader of a tiered partition waits for a deposed leader of the tier's metadata until its request times
-    /// out.
-    TierAwaitsSilentBroker,
-    /// Local retention relies on records of the tier's metadata that a power failure can take.
-    TierMetadataIsUnsynced,
-    /// A replica that has missed the deletion of its tier reports a hole that only an operator can close.
-    DeletedTierLeavesHole,
-    /// A broker keeps reporting a missing object of a topic that has been deleted.
-    DamageOutlastsTopic,
-    /// Retention takes a log directory offline if a segment file is missing.
-    MissingSegmentFailsDirectory,
-    /// The copy of a log directory move is deleted when its source is given up.
-    FutureLogIsDeleted,
-    /// A broker keeps writing to a segment file that has been replaced.
-    ReplacedFileIsWritten,
-    /// Giving up a commit marker aborts its transaction.
-    LostMarkerAborts,
-    /// A file that was kept aside is deleted on a full disk, or with its replica.
-    KeptFileIsDeleted,
-    /// A reassignment removes the replica that a repair waits for.
-    RepairSourceIsRemoved,
-    /// After a power failure has taken an abort marker, a later marker makes its records visible.
-    AbortedRecordsAppear,
-    /// A damaged range counts as lost until the replica that has it returns to the ISR.
-    LostUntilSourceIsInSync,
-    /// The retry of a damaged batch is written twice.
-    DamagedBatchIsRepeated,
-    /// A broker that is killed before it has created a new topic's log is no longer eligible for the other partitions.
-    NewTopicEndsEligibility,
-    /// A replica that has been out of sync misses tombstones and markers that its leader has dropped.
-    DroppedTombstonesAreMissed,
-    /// A retry fails after a restart if its batch has been deleted.
-    RetryOfDeletedBatchFails,
     /// After a move of the coordinator, a commit for a partition without an owner succeeds and is not stored.
     CommitIsDropped,
     /// A dead letter lacks its original record after a read has failed for a cause that passes.

@@ -79,7 +79,7 @@ pub fn run(plan: &Plan, seconds: u64, planted_bug: Option<PlantedBug>) -> Result
         run.observe = observer::observe;
         let outcome = run.play(plan, seconds);
         let state = &mut **run.shared.lock();
-        outcome.map_err(|violation| state.history.label(state.harms.label_failed_dir(violation)))?;
+        outcome?;
         let history = &mut state.history;
         history.findings.allowances.count(Allowance::FailedDisk, run.world.disk_exits);
         let (events, allowances) = (history.findings.events.clone(), history.findings.allowances.clone());

@@ -15,7 +15,7 @@ pub use self::causes::{Cause, Causes, Loss, Policy};
 use ottla_tier::METADATA_TOPIC;
 
 use self::outcomes::Transaction;
-use super::allowances::{Allowance, KnownFault};
+use super::allowances::Allowance;
 use super::batches::{Fetched, Outcome};
 use super::findings::{Event, Findings};
 use super::session::Partition;
@@ -37,8 +37,6 @@ pub struct History {
     /// By slot: the number of the newest instance that has initialized its transactional id.
     instances: BTreeMap<usize, usize>,
     pub causes: Causes,
-    /// The partitions in which a known fault may have struck.
-    suspects: BTreeMap<Partition, KnownFault>,
     pub findings: Findings,
 }
 
@@ -65,18 +63,9 @@ struct Record {
 }
 
 impl History {
-    /// Reports a violation. It is labelled if a known fault may have struck a partition that it names or relies on.
+    /// Reports a violation.
     pub fn fail(&mut self, violation: String) {
-        let violation = self.label(violation);
         self.findings.journal.fail(violation);
-    }
-
-    pub fn label(&self, violation: String) -> String {
-        let is_involved = |of: &Partition| of.topic.starts_with("__") || violation.contains(&of.to_string());
-        match self.suspects.iter().find(|(partition, _)| is_involved(partition)) {
-            Some((_, fault)) if KnownFault::of(&violation).is_none() => fault.label(&violation),
-            _ => violation,
-        }
     }
 
     /// Reports a violation, unless one of these topics has lost records.
@@ -98,11 +87,6 @@ impl History {
     /// yet is no evidence of the loss, so this requires no report.
     pub fn may_stall(&mut self, topics: &[&str]) -> bool {
         self.causes.loss_in(topics).inspect(|_| self.allow(Allowance::LostState)).is_some()
-    }
-
-    /// Records that the conditions of a known fault have arisen in a partition.
-    pub fn suspect(&mut self, partition: Partition, fault: KnownFault) {
-        self.suspects.entry(partition).or_insert(fault);
     }
 
     pub fn note(&mut self, line: String) {
@@ -213,12 +197,7 @@ impl History {
         } else if offsets.iter().any(|offset| self.is_deletable(number, *offset).is_some()) {
             self.allow(Allowance::RetryOfDeletedBatch);
         } else if !offsets.iter().any(|offset| self.is_lost(number, *offset, &evidence)) {
-            let is_damaged =
-                self.causes.damaged.iter().any(|(of, it)| *of == partition && it.contains(&offsets[0]));
-            return self.fail(match is_damaged {
-                true => KnownFault::DamagedBatchIsRepeated.label(&evidence),
-                false => evidence,
-            });
+            return self.fail(evidence);
         }
         self.untrack(number);
     }
@@ -333,7 +312,7 @@ impl History {
                 && !self.may_pass_for_retry(number, &evidence)
             {
                 self.note(format!("record {number} is {:?}", self.records[number]));
-                return self.fail(self.label_if_outdated(partition, evidence));
+                return self.fail(evidence);
             }
             self.untrack(number);
         }
@@ -369,17 +348,8 @@ impl History {
                     "a deleted key is back on host {node}: offset {} of {partition} was replaced by record {later}",
                     it.offset
                 );
-                return self
-                    .fail_unless_lost(&[partition.topic], self.label_if_outdated(partition, violation));
+                return self.fail_unless_lost(&[partition.topic], violation);
             }
-        }
-    }
-
-    /// Labels a violation that a missed tombstone or marker explains.
-    pub fn label_if_outdated(&self, partition: Partition, violation: String) -> String {
-        match self.causes.outdated.contains(&partition) {
-            true => KnownFault::DroppedTombstonesAreMissed.label(&violation),
-            false => violation,
         }
     }
 }

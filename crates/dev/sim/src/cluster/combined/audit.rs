@@ -17,7 +17,6 @@ use super::manifests::{keys_of, partition_of};
 use super::plan::Part;
 use super::state::{Combined, Session};
 use super::store::REPLICATION_PREFIX;
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::batches::{read, read_committed};
 use crate::cluster::history::{Cause, Loss};
 use crate::cluster::session::Partition;
@@ -46,7 +45,7 @@ pub fn unsettled_replica(world: &World, state: &mut Combined) -> Option<String> 
             if committed != end && !is_busy {
                 return Some(obstacle());
             } else if stable != committed && !state.history.may_stall(&[partition.topic, STATE_TOPIC]) {
-                return Some(state.history.label_if_outdated(partition, obstacle()));
+                return Some(obstacle());
             }
         }
     }
@@ -188,15 +187,7 @@ pub fn check_silence(state: &Combined) -> Result<(), String> {
     else {
         return Ok(());
     };
-    let violation = format!("silent loss by {cause:?} in {partition}: {symptom}");
-    Err(match cause {
-        Cause::LostObject => KnownFault::LostObjectsAreSilent.label(&violation),
-        Cause::LostDisk if state.has_feature(*partition, Part::Tier) => {
-            KnownFault::TieredEndIsUsedAgain.label(&violation)
-        }
-        Cause::LostDisk => KnownFault::ReplacedDisksRestartOffsets.label(&violation),
-        _ => violation,
-    })
+    Err(format!("silent loss by {cause:?} in {partition}: {symptom}"))
 }
 
 /// Describes a local segment or an object that should be gone, if there is one.

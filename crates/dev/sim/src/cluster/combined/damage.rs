@@ -22,7 +22,6 @@ use super::copies::{Copy, SegmentFile};
 use super::harms::{Harm, Mark};
 use super::plan::Part;
 use super::state::Combined;
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::Cause;
 use crate::cluster::host::Host;
@@ -153,7 +152,7 @@ fn damage(
         copy.batches().filter(|it| it.offsets.start >= offsets.end).nth(1).map(|it| it.offsets.start);
     let widened = previous.unwrap_or(segment.base_offset)..following.unwrap_or(copy.end() + 1);
     state.history.count(Event::Damage);
-    state.history.causes.damaged.push((partition, widened.clone()));
+
     let (cause, epochs) = (Cause::Damage, copy.epochs());
     state.harms.add(Harm { host: host.id, partition, offsets: widened, cause, epochs, tiered_end: 0, mark });
     let place = if let Some(Mark::Bytes { position, .. }) =
@@ -264,9 +263,7 @@ pub fn restore(world: &mut World, state: &mut Combined, random: &mut Random) -> 
     host.may_find_damage = true;
     state.doubtful.insert(id);
     state.harms.touch(id, partition, Cause::Damage);
-    if host.is_up() {
-        state.history.suspect(partition, KnownFault::ReplacedFileIsWritten);
-    }
+
     let synced = host.disk.sync_dir(path.parent()?);
     world.note(format!("{} of host {id} is replaced by an intact copy", path.display()));
     synced.ok()

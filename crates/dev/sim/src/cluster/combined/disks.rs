@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use ottla_commit_log::disk::CrashImage;
-use ottla_tier::METADATA_TOPIC;
 
 use super::copies::Copy;
 use super::harms::{Harm, Mark};
 use super::plan::Part;
 use super::state::Combined;
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::history::Cause;
 use crate::cluster::host::Host;
 use crate::cluster::session::Partition;
@@ -48,9 +46,6 @@ pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]
     }
     for partition in state.all_partitions() {
         state.reassess(world, partition);
-    }
-    if state.history.causes.loss_in(&[METADATA_TOPIC]).is_some_and(|loss| loss.cause == Cause::PowerFailure) {
-        state.history.suspect(Partition::new(METADATA_TOPIC, 0), KnownFault::TierMetadataIsUnsynced);
     }
 }
 
@@ -94,8 +89,6 @@ fn record(
             && (state.plan.has(Part::NodeFsync) || state.has_feature(partition, Part::Fsync))
         {
             continue;
-        } else if cause == Cause::LostDisk && after.is_some() {
-            state.history.suspect(partition, KnownFault::FutureLogIsDeleted);
         }
         // The journal may have had more than the segments.
         let end = before.end().max(state.harms.committed.get(&partition).copied().unwrap_or(0));

@@ -3,7 +3,7 @@
 //! This judges by the disks alone, and not by what the brokers report. A loss counts as explained only if a fault has
 //! destroyed the last copy: while any replica has a record, the cluster must keep it, or an operator must consent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -11,7 +11,6 @@ use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
 
 use super::copies::{Copy, StoredBatch};
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::{Cause, History};
 use crate::cluster::host::Host;
@@ -30,8 +29,6 @@ pub struct Harms {
     pub committed: BTreeMap<Partition, i64>,
     /// The start of each running replica's local log.
     pub local_starts: BTreeMap<(i32, Partition), i64>,
-    /// The replicas that an operator has removed although a repair waited for them. They still count as copies.
-    pub awaited: BTreeSet<(i32, Partition)>,
 }
 
 /// Offsets for which a replica is no source.
@@ -79,23 +76,6 @@ impl Harms {
             Mark::Bytes { path, .. } => Some((harm, path)),
             _ => None,
         })
-    }
-
-    /// Labels the failure of a log directory while a segment file is missing.
-    pub fn label_failed_dir(&self, violation: String) -> String {
-        let is_its = |harm: &Harm| {
-            let symptoms = [
-                format!("node {} exits: all log directories", harm.host),
-                format!("host {} has an offline", harm.host),
-            ];
-            matches!(harm.mark, Mark::Segment(_))
-                && symptoms.iter().any(|symptom| violation.contains(symptom))
-        };
-        if self.active.iter().any(is_its) {
-            KnownFault::MissingSegmentFailsDirectory.label(&violation)
-        } else {
-            violation
-        }
     }
 
     /// Returns whether a fault other than a power failure has changed any replica of a partition.
@@ -146,8 +126,7 @@ impl Harms {
     /// Finds the harmed offsets of a partition that none of its `replicas` has, and adds the committed ones as losses.
     pub fn reassess(&mut self, world: &World, partition: Partition, replicas: &[i32], history: &mut History) {
         let harms = Vec::from_iter(self.active.iter().filter(|harm| harm.partition == partition));
-        let is_awaited = |id: &i32| self.awaited.contains(&(*id, partition));
-        if harms.is_empty() || (1..=world.brokers).any(|id| is_awaited(&id) && !replicas.contains(&id)) {
+        if harms.is_empty() {
             return;
         }
         let hosts = replicas.iter().map(|id| &world.hosts[*id as usize - 1]);
@@ -208,7 +187,7 @@ fn has_damage(host: &Host, partition: Partition) -> bool {
     let handle = host
         .live_node()
         .and_then(|node| node.broker().partitions.by_name(partition.topic, partition.index).ok());
-    handle.is_none_or(|handle| handle.view().needs_repair())
+    handle.is_none_or(|handle| handle.view().needs_repair() || handle.view().unconfirmed_gap().is_some())
 }
 
 pub fn overlap(one: &Range<i64>, other: &Range<i64>) -> bool {

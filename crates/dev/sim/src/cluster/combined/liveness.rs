@@ -10,7 +10,6 @@ use ottla_tier::METADATA_TOPIC;
 use super::configs::internal_min_isr;
 use super::plan::Part;
 use super::state::Combined;
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::run::Run;
 use crate::cluster::session::Partition;
@@ -34,7 +33,7 @@ impl Run<'_, Combined> {
                     _ => {}
                 }
             }
-            has_silent_host |= way != "down";
+
             if way == "down" {
                 self.world.held_down.insert(id);
                 self.world.crash(id, CrashImage::ProcessKilled);
@@ -47,9 +46,7 @@ impl Run<'_, Combined> {
         self.wait(|_, state| {
             let stalled =
                 state.data.iter().find(|it| !has_grown(state, it) && must_progress(state, **it, &away))?;
-            let obstacle = format!("{stalled} accepts no writes while only the hosts {away:?} are away");
-            let is_known = has_silent_host && state.has_feature(*stalled, Part::Tier);
-            Some(if is_known { KnownFault::TierAwaitsSilentBroker.label(&obstacle) } else { obstacle })
+            Some(format!("{stalled} accepts no writes while only the hosts {away:?} are away"))
         })?;
         let mut state = self.shared.lock();
         let count = state.data.iter().filter(|it| has_grown(&state, it) && !away.is_empty()).count();

@@ -22,7 +22,7 @@ use super::balancer;
 use super::copies::parse_dir;
 use super::plan::Part;
 use super::state::Combined;
-use crate::cluster::allowances::{Allowance, KnownFault};
+use crate::cluster::allowances::Allowance;
 use crate::cluster::client::Client;
 use crate::cluster::findings::Event;
 use crate::cluster::history::Cause;
@@ -53,7 +53,7 @@ pub fn observe(world: &mut World, state: &mut Combined) {
         if let Some(image) = &state.image {
             state.harms.expire(world, image);
         }
-        suspect_blocked_tiers(state);
+
         check_kept_files(world, state);
         check_store(world, state);
     }
@@ -124,22 +124,9 @@ fn observe_change(
     if let Some(id) =
         old.elr.iter().filter(is_dropped).find(|id| !state.doubtful.contains(&id.0) && !old.has_leader())
     {
-        let violation =
-            format!("broker {id} has lost nothing, but is no longer eligible to lead {partition}");
-        let host = &world.hosts[id.0 as usize - 1];
-        let has_new_topic = state.idle_topics > 0 || state.plan.has_any(&[Part::Groups, Part::ShareGroups]);
-        let is_new = has_new_topic && host.is_up();
-        state.history.fail(if is_new {
-            KnownFault::NewTopicEndsEligibility.label(&violation)
-        } else {
-            violation
-        });
-    }
-    if new.isr.len() < new.replicas.len()
-        && state.plan.has(Part::ShortTombstones)
-        && state.has_feature(partition, Part::Compaction)
-    {
-        state.history.causes.outdated.insert(partition);
+        state
+            .history
+            .fail(format!("broker {id} has lost nothing, but is no longer eligible to lead {partition}"));
     }
     let factor = |it: &PartitionRegistration| it.replicas.len() - it.removing_replicas.len();
     if state.plan.has(Part::Balancer) && factor(old) != factor(new) {
@@ -231,17 +218,7 @@ fn observe_replica(state: &mut Combined, host: &Host, partition: Partition, hand
     for damage in view.damage().into_iter().flat_map(|segment| segment.ranges) {
         state.damaged.insert(partition);
         if let Some(alarm) = false_alarm(state, host, partition, &damage) {
-            let violation = format!("false alarm: {partition} on host {id} {alarm}: {damage:?}");
-            let known = host.node().and_then(|node| {
-                node.image().topics.by_name(partition.topic)?.partitions.get(&partition.index).cloned()
-            });
-            let lacks_source = damage.repair.state == RepairState::Lost
-                && known.is_some_and(|it| it.isr.len() < it.replicas.len());
-            state.history.fail(if lacks_source {
-                KnownFault::LostUntilSourceIsInSync.label(&violation)
-            } else {
-                violation
-            });
+            state.history.fail(format!("false alarm: {partition} on host {id} {alarm}: {damage:?}"));
         }
     }
 }
@@ -260,22 +237,13 @@ fn false_alarm(state: &Combined, host: &Host, partition: Partition, damage: &Dam
         .then_some("is lost, although no fault has destroyed its last copy")
 }
 
-fn suspect_blocked_tiers(state: &mut Combined) {
-    for partition in state.tiered() {
-        let losses = Vec::from_iter(
-            state.history.causes.losses_of(partition).map(|loss| loss.cause == Cause::LostObject),
-        );
-        if losses.contains(&true) && losses.contains(&false) {
-            state.history.suspect(partition, KnownFault::LostSegmentBlocksStart);
-        }
-    }
-}
-
 fn check_kept_files(world: &World, state: &mut Combined) {
     let mut present = BTreeSet::new();
     for host in world.hosts[..world.brokers as usize].iter().filter(|host| host.is_up()) {
         let is_kept = |(path, _, len): &(PathBuf, u64, u64)| {
-            *len > 0 && path.as_os_str().as_encoded_bytes().ends_with(names::DAMAGED.as_bytes())
+            // The copy of a replica that fetches its log again goes once that is in sync.
+            *len > 0
+                && path.to_str().is_some_and(|it| it.ends_with(names::DAMAGED) && !it.contains(".outdated-"))
         };
         for (path, inode, _) in host.disk.files().into_iter().filter(is_kept) {
             present.insert((host.id, inode));
@@ -293,20 +261,9 @@ fn check_kept_files(world: &World, state: &mut Combined) {
     for ((id, _), (partition, last)) in Vec::from_iter(state.kept_files.extract_if(.., is_gone)) {
         let has_passed = state.log_starts.get(&partition).is_some_and(|start| last < *start);
         if state.registration(partition).is_some() && !has_passed {
-            let violation =
-                format!("host {id} has deleted the kept file of {partition} that ends at offset {last}");
-            let is_known = state.plan.has_any(&[
-                Part::FullDisk,
-                Part::NoInodes,
-                Part::Reassign,
-                Part::MoveLeader,
-                Part::Balancer,
-            ]);
-            state.history.fail(if is_known {
-                KnownFault::KeptFileIsDeleted.label(&violation)
-            } else {
-                violation
-            });
+            state.history.fail(format!(
+                "host {id} has deleted the kept file of {partition} that ends at offset {last}"
+            ));
         }
     }
 }

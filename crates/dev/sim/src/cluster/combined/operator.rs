@@ -12,7 +12,6 @@ use tokio::time::sleep;
 use super::plan::Part;
 use super::remedies::{self, delete_below, elect_unclean, scrub_status};
 use super::state::Session;
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::history::Cause;
 use crate::cluster::layout::CLIENT_PORT;
 use crate::cluster::session::Partition;
@@ -78,10 +77,9 @@ async fn reassign(session: &mut Session, partition: Partition) {
         let damage = scrub_status(session, id).await.into_iter().flat_map(|status| status.damage);
         let of_partition =
             damage.filter(|it| Partition::named(&it.topic, it.partition_index) == Some(partition));
-        for awaited in of_partition.flat_map(|it| it.waiting_for).filter(|id| !target.contains(id)) {
-            let mut state = session.state();
-            state.harms.awaited.insert((awaited, partition));
-            state.history.suspect(partition, KnownFault::RepairSourceIsRemoved);
+        // The commands and the balancer make the same check.
+        if of_partition.flat_map(|it| it.waiting_for).any(|id| !target.contains(&id)) {
+            return;
         }
     }
     session.note(format!("{partition} is reassigned to {target:?}"));

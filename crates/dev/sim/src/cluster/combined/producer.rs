@@ -14,7 +14,7 @@ use ottla_record::{BatchBuilder, Codec, Compression, Headers};
 
 use super::plan::Part;
 use super::state::{Combined, Session, StoreState, now};
-use crate::cluster::allowances::{Allowance, KnownFault};
+use crate::cluster::allowances::Allowance;
 use crate::cluster::batches::NUMBER_HEADER;
 use crate::cluster::findings::Event;
 use crate::cluster::history::{Content, RecordNumber, TransactionNumber};
@@ -109,13 +109,10 @@ impl Session {
     /// Checks that a broker has a reason to reject the sequence of a batch.
     pub fn check_rejection(&self, batch: &Batch, violation: String) {
         let mut state = self.state();
-        let has_deleted = state.log_starts.get(&batch.partition).is_some_and(|start| *start > 0)
-            || state.has_feature(batch.partition, Part::Compaction);
+
         if state.history.excuses(&[batch.partition.topic], &violation) {
         } else if state.history.causes.producer_expiry_ms.is_some() {
             state.history.allow(Allowance::Expiry);
-        } else if has_deleted {
-            state.history.fail(KnownFault::RetryOfDeletedBatchFails.label(&violation));
         } else {
             state.history.fail(violation);
         }

@@ -3,7 +3,9 @@
 //! It consents to a loss only where a fault explains the need. Any other stop lasts, and fails the run.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use ottla_model::ErrorCode;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
@@ -21,11 +23,9 @@ use ottla_tier::METADATA_TOPIC;
 
 use super::plan::Part;
 use super::state::{Combined, Session, now};
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::Cause;
 use crate::cluster::session::Partition;
-use crate::cluster::topics::PASSING_TOPIC;
 
 const UNCLEAN: i8 = 1;
 /// The rounds in which a stop must last, with all brokers running, before the operator gives up records.
@@ -135,7 +135,7 @@ async fn accept_loss(session: &mut Session, id: i32, partition: Partition, range
     }
     let offsets =
         |it: &ScrubDamage| ScrubOffsets { first_offset: it.first_offset, last_offset: it.last_offset };
-    let request = ScrubRequest {
+    let mut request = ScrubRequest {
         action: ACTION_ACCEPT_LOSS,
         topics: Some(vec![ScrubTopic {
             name: partition.topic.into(),
@@ -144,7 +144,18 @@ async fn accept_loss(session: &mut Session, id: i32, partition: Partition, range
         force: ranges.iter().any(|it| it.state == STATE_WAITING),
         confirmed: ranges.iter().map(offsets).collect(),
     };
-    let Some(response) = session.client.ask_private(id, &request).await else { return };
+    let end = ranges.iter().map(|it| it.last_offset).max().unwrap_or(0);
+    if request.force {
+        session.state().history.causes.guessed.push((partition, 0..end));
+    }
+    let Some(mut response) = session.client.ask_private(id, &request).await else { return };
+    if response.error_code == ErrorCode::InvalidTxnState.code() {
+        let named = named_offsets(response.error_message.as_deref().unwrap_or_default());
+        session.state().history.causes.guessed.extend(named.into_iter().map(|offsets| (partition, offsets)));
+        request.force = true;
+        let Some(forced) = session.client.ask_private(id, &request).await else { return };
+        response.losses.extend(forced.losses);
+    }
     session.note(format!(
         "host {id} gives up {:?} of {partition}: {:?}",
         response.losses, response.error_message
@@ -158,6 +169,15 @@ async fn accept_loss(session: &mut Session, id: i32, partition: Partition, range
             ));
         }
     }
+}
+
+/// Returns the offsets of the transactions whose outcomes a broker would guess, as its error names them.
+fn named_offsets(message: &str) -> Vec<Range<i64>> {
+    let range = |text: &str| {
+        let mut numbers = text.split([' ', ',', '.']).filter_map(|word| word.parse::<i64>().ok());
+        Some(numbers.next()?..numbers.next()? + 1)
+    };
+    message.split("at offsets ").skip(1).filter_map(range).collect()
 }
 
 /// Returns whether a fault has cost a tiered partition its log or its metadata. A power failure must not do the latter.
@@ -175,6 +195,7 @@ async fn rebuild(session: &mut Session, partition: Partition) -> Option<()> {
     if let Some(conflict) = plan.conflict.take() {
         session.state().named.insert(partition);
         session.state().history.add_loss(partition, conflict.tier_loss_offset..i64::MAX, Cause::AcceptedLoss);
+        session.state().history.causes.guessed.push((partition, 0..conflict.tier_loss_offset));
         rebuild_step(session, partition, KEEP_LOG, Some(conflict)).await?;
         session.count(Event::DecidedConflict);
     } else if plan.segments > 0 {
@@ -292,25 +313,11 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
             .iter()
             .any(|it| state.history.causes.losses_of(*it).any(|loss| loss.cause == Cause::LostObject))
         {
-            return Err(match known_fault(&state, &problem, &named) {
-                Some(fault) => fault.label(&problem),
-                None => problem,
-            });
+            return Err(problem);
         }
         state.named.extend(named);
     }
     Ok(())
-}
-
-/// Returns the known fault that explains a problem, which names these existing partitions.
-fn known_fault(state: &Combined, problem: &str, named: &[Partition]) -> Option<KnownFault> {
-    let (causes, passing) = (&state.history.causes, Partition::new(PASSING_TOPIC, 0));
-    if named.is_empty() && names(problem, passing) && causes.has_lost(passing) {
-        return Some(KnownFault::DamageOutlastsTopic);
-    }
-    let has_deleted = named.iter().any(|it| causes.has_deleted_tier(*it));
-    (has_deleted && problem.contains("neither on this broker nor listed"))
-        .then_some(KnownFault::DeletedTierLeavesHole)
 }
 
 /// Returns whether a text has the name of a partition, or the key of one of its segments.

@@ -19,7 +19,7 @@ use super::groups::ownership::{ConsumerStatus, Ownership};
 use super::harms::Harms;
 use super::manifests::Manifests;
 use super::plan::{Part, Plan};
-use crate::cluster::allowances::{Allowance, KnownFault};
+use crate::cluster::allowances::Allowance;
 use crate::cluster::batches::Fetched;
 use crate::cluster::client::Change;
 use crate::cluster::findings::Event;
@@ -376,38 +376,10 @@ pub fn out_of_sync(world: &World, state: &Combined) -> Option<String> {
             && known.isr.len() == known.replicas.len()
             && known.removing_replicas.is_empty();
         (!is_in_sync).then(|| {
-            let obstacle = format!(
+            format!(
                 "{partition} has the leader {} and the ISR {:?} of {:?}",
                 known.leader, known.isr, known.replicas
-            );
-            match known.has_leader().then(|| follower_fault(world, state, partition, known)).flatten() {
-                Some(fault) => fault.label(&obstacle),
-                None => obstacle,
-            }
+            )
         })
     })
-}
-
-/// Returns the known fault that can keep a follower out of the ISR.
-fn follower_fault(
-    world: &World,
-    state: &Combined,
-    partition: Partition,
-    known: &PartitionRegistration,
-) -> Option<KnownFault> {
-    let has_gap = |id: &NodeId| {
-        !known.isr.contains(id)
-            && state.harms.of(id.0, partition).any(|harm| harm.cause == Cause::PowerFailure)
-    };
-    if state.history.causes.losses_of(partition).any(|loss| loss.cause == Cause::LostObject) {
-        return Some(KnownFault::LostSegmentBlocksStart);
-    }
-    let copy = Copy::of(&world.hosts[known.leader.0 as usize - 1], partition)?;
-    if state.history.causes.has_lost(partition)
-        && copy.batches().last().is_some_and(|it| it.offsets.end < copy.end())
-    {
-        return Some(KnownFault::GapAtEndStallsFollowers);
-    }
-    let is_stalled = state.has_feature(partition, Part::Tier) && known.replicas.iter().any(has_gap);
-    is_stalled.then_some(KnownFault::TieredGapStallsFollower)
 }

@@ -3,7 +3,7 @@
 //! Retention and compaction follow from a topic's policy. Every other cause is a [`Loss`], which a fault or an
 //! operator's request has added. A loss that an operator has not consented to must be reported by the end of the run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::cluster::allowances::Allowance;
@@ -21,10 +21,8 @@ pub struct Causes {
     pub log_ends: BTreeMap<Partition, i64>,
     /// `producer.id.expiration.ms`, if a run can reach it.
     pub producer_expiry_ms: Option<i64>,
-    /// The offsets that have been damaged on some replica.
-    pub damaged: Vec<(Partition, Range<i64>)>,
-    /// The partitions that drop tombstones soon, and have had a replica outside the ISR.
-    pub outdated: BTreeSet<Partition>,
+    /// The offsets whose transactions an operator has allowed to get a guessed outcome.
+    pub guessed: Vec<(Partition, Range<i64>)>,
     /// The first symptom of each loss that needs a report.
     pub unreported: BTreeMap<Partition, (Cause, String)>,
 }
@@ -96,11 +94,6 @@ impl Causes {
 
     pub fn is_deleted(&self, partition: Partition, offset: i64, record: usize) -> bool {
         self.losses.iter().any(|it| it.cause == Cause::Deletion && it.covers(partition, offset, record))
-    }
-
-    /// Returns whether an operator has deleted a partition's tier, which covers all offsets.
-    pub fn has_deleted_tier(&self, partition: Partition) -> bool {
-        self.is_deleted(partition, i64::MAX - 1, 0)
     }
 
     /// Returns the losses of a partition that are no deletions.

@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::causes::{Cause, Loss};
 use super::{History, RecordNumber, TransactionNumber};
-use crate::cluster::allowances::{Allowance, KnownFault};
+use crate::cluster::allowances::Allowance;
 use crate::cluster::batches::{Fetched, Outcome};
 use crate::cluster::findings::Event;
 use crate::cluster::session::Partition;
@@ -134,22 +134,20 @@ impl History {
                 // Another marker may have ended the transaction here, which proves nothing for the other partitions.
                 (None, Some(_)) => {}
                 (None, None) => self.prove(transaction, outcome, evidence),
-                (Some(violation), Some(loss)) => self.check_lost_marker(&loss, outcome, violation),
-                (Some(violation), None) => {
-                    self.fail_unless_lost(&[STATE_TOPIC], self.label_if_outdated(partition, violation));
-                }
+                (Some(violation), Some(loss)) => self.check_lost_marker(&loss, (offset, outcome), violation),
+                (Some(violation), None) => self.fail_unless_lost(&[STATE_TOPIC], violation),
             }
         }
     }
 
     /// Checks a wrong outcome of a record whose marker may have been lost.
-    fn check_lost_marker(&mut self, loss: &Loss, outcome: Outcome, violation: String) {
+    fn check_lost_marker(&mut self, loss: &Loss, (offset, outcome): (i64, Outcome), violation: String) {
+        let is_guessed =
+            self.causes.guessed.iter().any(|(of, it)| *of == loss.partition && it.contains(&offset));
         match (loss.cause, outcome) {
-            (Cause::PowerFailure, Outcome::Committed) => {
-                self.fail_unless_lost(&[STATE_TOPIC], KnownFault::AbortedRecordsAppear.label(&violation));
-            }
-            (Cause::AcceptedLoss, Outcome::Aborted) => {
-                self.fail_unless_lost(&[STATE_TOPIC], KnownFault::LostMarkerAborts.label(&violation));
+            _ if is_guessed => self.allow(Allowance::AcceptedLoss),
+            (Cause::PowerFailure, Outcome::Committed) | (Cause::AcceptedLoss, _) => {
+                self.fail_unless_lost(&[STATE_TOPIC], violation);
             }
             (cause, _) => {
                 self.causes.require_report(loss, &violation);

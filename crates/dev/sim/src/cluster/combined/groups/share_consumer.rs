@@ -15,7 +15,6 @@ use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 
 use super::deliveries::{Acknowledge, AcknowledgeResult, STATE_TOPICS, Sent, SharePartition};
 use super::{COMMITTED_QUEUE, SLOW_REQUEST_TIMEOUT};
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::batches::read_committed;
 use crate::cluster::combined::configs::{HEARTBEAT_INTERVAL_MS, LOCK_MS};
 use crate::cluster::combined::consumer::check_due;
@@ -401,11 +400,7 @@ impl Member {
     fn check_error(&self, request: &str, error: ErrorCode) {
         if !error.is_retriable() {
             let violation = format!("{request} of {} in {} fails with {}", self.id, self.group, error.name());
-            let history = &mut self.session.state().history;
-            match error == ErrorCode::UnknownServerError && history.causes.has_deleted_tier(partition(0)) {
-                true => history.fail(KnownFault::DeletedTierLeavesHole.label(&violation)),
-                false => history.fail_unless_lost(&STATE_TOPICS, violation),
-            }
+            self.session.state().history.fail_unless_lost(&STATE_TOPICS, violation);
         }
     }
 }
