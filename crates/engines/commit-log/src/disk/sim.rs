@@ -7,6 +7,7 @@
 //! deterministic: the same calls and seed give the same image.
 
 mod damage;
+mod interruption;
 mod mount;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -24,6 +25,7 @@ use super::{DirEntry, Disk, DiskFile, FileIdentity, OpenMode};
 
 use damage::Defects;
 pub use damage::SimDamage;
+use interruption::Interruption;
 use mount::Mount;
 
 /// What a torn write is a multiple of, as on real disks.
@@ -85,6 +87,7 @@ struct State {
     sick_dir: Option<PathBuf>,
     /// The file whose writes and syncs alone count towards a failure.
     aimed_at: Option<PathBuf>,
+    interruption: Option<Interruption>,
     clock_ms: i64,
     mount: Mount,
 }
@@ -683,6 +686,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.run_interruption();
         let is_cold = self.inode(&mut self.state.lock()).is_cold;
         match if is_cold { 0 } else { self.read_at(buf, position)? } {
             0 => Err(io::ErrorKind::WouldBlock.into()),
@@ -738,6 +742,7 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        self.run_interruption();
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let fails = state.is_aimed_at(&self.path) && strikes(&mut state.fail_sync);
