@@ -241,6 +241,15 @@ impl FileHandle {
         Ok(self.get_with(OpenMode::Create)?)
     }
 
+    /// Makes the file durable, and returns whether it exists. A file with unsynced writes stays open unless its log
+    /// removes it, so one that cannot be found has nothing to sync.
+    pub(crate) fn sync(self: &Arc<Self>) -> io::Result<bool> {
+        match self.get() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            file => file?.sync().map(|()| true),
+        }
+    }
+
     /// Sets a flag that asks for a rebuild of this index, and lets the maintenance of logs know.
     pub(crate) fn request_rebuild(&self, flag: &AtomicBool) {
         if !flag.swap(true, Ordering::Relaxed) {

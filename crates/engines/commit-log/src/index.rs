@@ -283,10 +283,14 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.file.request_rebuild(&self.is_damaged);
     }
 
-    /// Writes what is pending.
+    /// Writes what is pending, unless the log has removed the file.
     pub(crate) fn flush(&self) -> io::Result<()> {
         let mut state = self.state.write();
-        if state.pending.is_empty() { Ok(()) } else { self.write_pending(&mut state) }
+        if state.pending.is_empty() || self.file.is_removed() {
+            Ok(())
+        } else {
+            self.write_pending(&mut state)
+        }
     }
 
     fn write_pending(&self, state: &mut State<E>) -> io::Result<()> {
@@ -310,15 +314,11 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Makes the file durable, if it changed since the last time.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        let file = {
-            let mut state = self.state.write();
-            state.truncated = false;
-            if !std::mem::take(&mut state.unsynced) {
-                return Ok(());
-            }
-            self.file.get()?
-        };
-        file.sync()
+        let mut state = self.state.write();
+        state.truncated = false;
+        let is_unsynced = std::mem::take(&mut state.unsynced);
+        drop(state);
+        if is_unsynced { self.file.sync().map(drop) } else { Ok(()) }
     }
 
     /// Syncs the file if it was truncated since the last sync. A crash may lose added entries, which recovery detects,

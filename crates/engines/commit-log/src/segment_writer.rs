@@ -36,8 +36,10 @@ impl SegmentWriter {
     ) -> Result<Self, StorageError> {
         let (files, path) = (other.log.cache(), other.log.path());
         let dir = path.parent().unwrap_or(&path);
-        let segment =
-            Arc::new(Segment::new(files, dir, base_offset, names::CLEANED, SegmentSizes::default(), created));
+        let new = || Segment::new(files, dir, base_offset, names::CLEANED, SegmentSizes::default(), created);
+        // An interrupted attempt may have left something. The handles of removed files cannot be written.
+        new().remove_files()?;
+        let segment = Arc::new(new());
         let writer = Self {
             max: segment.no_timestamp(),
             segment,
@@ -48,8 +50,6 @@ impl SegmentWriter {
             last_indexed: Millis::NONE,
             index_interval_bytes,
         };
-        // An interrupted attempt may have left something.
-        writer.segment.remove_files()?;
         writer.segment.create_files()?;
         Ok(writer)
     }

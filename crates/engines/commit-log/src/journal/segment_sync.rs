@@ -34,9 +34,8 @@ pub(super) fn sync_segments(files: &[&Arc<FileHandle>], threads_max: usize) -> R
 }
 
 fn sync(handle: &Arc<FileHandle>) -> Result<(), StorageError> {
-    match handle.get() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        file => return file.during("open", || handle.path())?.sync().during("sync", || handle.path()),
+    if handle.sync().during("sync", || handle.path())? {
+        return Ok(());
     }
     // A power failure must not undo the deletion, because the segment would return without its last records.
     let mut dir = handle.path();

@@ -239,12 +239,7 @@ impl SyncJob {
 
     fn sync_files(&self) -> Result<(), StorageError> {
         for segment in &self.segments {
-            let file = match segment.log.get() {
-                // The segment was deleted in the meantime and needs no sync.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-                result => result.during("open", || segment.log.path())?,
-            };
-            file.sync().during("sync", || segment.log.path())?;
+            segment.log.sync().during("sync", || segment.log.path())?;
             let is_active = segment.base_offset == self.active_base;
             match self.kind {
                 SyncKind::Commit => {}

@@ -180,7 +180,7 @@ pub fn confirm_gaps(dir: &LogDir, log: &mut Log) {
     repair_with(dir, log, confirm).unwrap();
 }
 
-fn give_up(dir: &LogDir, log: &mut Log) -> Result<Vec<Loss>, StorageError> {
+pub fn give_up(dir: &LogDir, log: &mut Log) -> Result<Vec<Loss>, StorageError> {
     repair_with(dir, log, |repair, damage| {
         repair.patch(damage, Holes::Lost(vec![damage.offsets.clone()]));
         Ok(())
