@@ -18,8 +18,8 @@
 //!   dropped those tombstones.
 //! - Leader epochs that differ are rebuilt after a clean shutdown. Without an exact listing, they are compared with a
 //!   few batches.
-//! - The listed log start offset counts, unless the checkpoint's is higher and has the right checksum. Without an exact
-//!   listing, the lower one counts.
+//! - The listed log start offset counts, unless the checkpoint's is higher and has the right checksum. After another
+//!   program has run, the checkpoint's counts. If the listing cannot show that, the lower one does.
 //!
 //! With any listing:
 //!

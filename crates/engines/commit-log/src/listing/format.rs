@@ -175,6 +175,11 @@ impl ListedLog {
 }
 
 impl ChecksFile {
+    /// Makes the entries agree with any checkpoint of log start offsets.
+    pub fn forget_log_starts(&mut self) {
+        self.logs.values_mut().for_each(|log| log.log_start = Offset::MAX);
+    }
+
     pub fn format(&self) -> String {
         let mut text = format!("{VERSION_LINE}\n");
         text.extend(self.shutdown.map(|epoch| format!("shutdown {}\n", epoch.0)));

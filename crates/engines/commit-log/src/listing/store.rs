@@ -54,7 +54,7 @@ impl DirShared {
             epoch if epoch == file.shutdown => {}
             Some(_) => return ChecksFile::default(),
             // Some program has started since, and crashed. It may have deleted records.
-            None => file.logs.values_mut().for_each(|log| log.log_start = Offset::MAX),
+            None => file.forget_log_starts(),
         }
         file
     }

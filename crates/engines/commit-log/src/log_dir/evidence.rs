@@ -69,10 +69,16 @@ impl LogDir {
     pub(super) fn gather_evidence(&self, entries: &[DirEntry]) -> Result<Evidence, StorageError> {
         let (dir, run) = (&self.shared, self.shared.run.get());
         // The marker shows whether the listing is valid.
-        let (listed, was_closed) =
-            dir.with_stored_checks(|file| (file.logs.clone(), file.shutdown.is_some()));
+        let was_closed = dir.with_stored_checks(|file| file.shutdown.is_some());
         let clean_marker = self.clean_marker()?;
         let is_exact = self.is_listing_of_last_run() || was_closed && clean_marker.is_some();
+        let listed = dir.with_stored_checks(|file| {
+            if file.run.is_some() && !is_exact {
+                // The listing is not of the last registration, whose program may have deleted records.
+                file.forget_log_starts();
+            }
+            file.logs.clone()
+        });
         let is_cache_kept = is_exact && run.is_some_and(|run| run.has_claim);
         if clean_marker.is_some() {
             remove_if_there(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;

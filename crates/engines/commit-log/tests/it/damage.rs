@@ -3,6 +3,7 @@
 mod every_byte;
 mod exact_listing;
 mod finders;
+mod log_starts;
 mod losses;
 mod swaps;
 mod undamaged;

@@ -9,7 +9,7 @@ use ottla_record::ValidBatch;
 use super::*;
 
 /// Loads an only replica in the process `id`, after the process `previous_id`.
-fn start(
+pub(super) fn start(
     disk: &SimDisk,
     config: &LogConfig,
     (previous_id, id): (u64, u64),
@@ -23,14 +23,14 @@ fn start(
 }
 
 /// Returns the log of [`transactional_log`] in the process 1.
-fn running(config: &LogConfig) -> (SimDisk, LogDir, Log) {
+pub(super) fn running(config: &LogConfig) -> (SimDisk, LogDir, Log) {
     let disk = transactional_log(config).0.crash(CrashImage::ProcessKilled);
     let (dir, log) = start(&disk, config, (0, 1), false);
     dir.checkpoint_high_watermarks().unwrap();
     (disk, dir, log)
 }
 
-fn compacted() -> LogConfig {
+pub(super) fn compacted() -> LogConfig {
     LogConfig { cleanup_compact: true, min_cleanable_dirty_ratio: 0.0, ..settings() }
 }
 
@@ -47,7 +47,7 @@ fn change(dir: &LogDir, log: &mut Log) -> Result<(), StorageError> {
     log.truncate_to(Offset(16), NOW)
 }
 
-fn proofs(log: &Log) -> Vec<Proof> {
+pub(super) fn proofs(log: &Log) -> Vec<Proof> {
     log.damage().iter().flat_map(|it| &it.ranges).map(|it| it.proof).collect()
 }
 
@@ -301,7 +301,7 @@ fn replica_that_leads_with_an_emptied_log_leaves_a_note_of_its_offsets() {
 }
 
 /// Stops [`running`] cleanly, and deletes one `.log` file. Returns the name and the bytes of that file.
-fn without_segment(index: usize, config: &LogConfig) -> (SimDisk, String, Vec<u8>) {
+pub(super) fn without_segment(index: usize, config: &LogConfig) -> (SimDisk, String, Vec<u8>) {
     let (disk, dir, log) = running(config);
     let name = segment_name(&log, index.min(log.segment_sizes().len() - 1));
     stop(&dir, log);
