@@ -20,6 +20,7 @@
 //!   few batches.
 //! - The listed log start offset counts, unless the checkpoint's is higher and has the right checksum. After another
 //!   program has run, the checkpoint's counts. If the listing cannot show that, the lower one does.
+//! - High watermarks whose checkpoint has a wrong checksum begin at the log start offsets.
 //!
 //! With any listing:
 //!

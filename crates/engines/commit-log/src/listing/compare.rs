@@ -46,9 +46,6 @@ impl Loader {
             } else if self.config.tiering.is_none() && listed.log_start < comparison.truncated_to() {
                 options.log_start = options.log_start.max(listed.log_start);
             }
-            if options.trust.high_watermark == Checksum::Wrong && options.high_watermark > listed.synced_end {
-                options.high_watermark = listed.synced_end;
-            }
         }
         if !comparison.is_exact || !comparison.changes.is_empty() {
             self.gaps.raise_compacted_end(options.cleaner_offset);

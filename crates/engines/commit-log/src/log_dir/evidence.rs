@@ -21,7 +21,7 @@ use crate::checkpoint::{
     REPLICATION_CHECKPOINT,
 };
 use crate::disk::DirEntry;
-use crate::error::StorageError;
+use crate::error::{StorageError, unless_disk_full};
 use crate::integrity::damage::DamageKind;
 use crate::journal::replay::{OnDamage, ReplayOutcome};
 use crate::listing::checksums::Checksum;
@@ -104,7 +104,7 @@ impl LogDir {
             recovery_points = self.listed_recovery_points();
         }
         let (log_starts, log_start) = dir.read_offsets(LOG_START_CHECKPOINT, entries)?;
-        let (high_watermarks, high_watermark) = dir.read_offsets(REPLICATION_CHECKPOINT, entries)?;
+        let (high_watermarks, high_watermark) = self.read_high_watermarks(entries, is_exact)?;
         let (cleaner_offsets, cleaned) = dir.read_offsets(CLEANER_CHECKPOINT, entries)?;
         // An offset that is too low costs a cleaning. One that is too high brings back deleted keys.
         let trusted = cleaner_offsets.iter().filter(|(partition, offset)| match cleaned {
@@ -144,5 +144,22 @@ impl LogDir {
             is_journal_damaged,
             trust,
         })
+    }
+
+    /// Reads the checkpoint of high watermarks. If no other program can have written it, a wrong checksum empties it:
+    /// an offset that is too low only delays consumers, but one that is too high shows them uncommitted records.
+    fn read_high_watermarks(
+        &self,
+        entries: &[DirEntry],
+        is_exact: bool,
+    ) -> Result<(OffsetCheckpoint, Checksum), StorageError> {
+        let (mut offsets, checksum) = self.shared.read_offsets(REPLICATION_CHECKPOINT, entries)?;
+        if is_exact && checksum == Checksum::Wrong && !offsets.is_empty() {
+            tracing::warn!(path = %self.path().join(REPLICATION_CHECKPOINT).display(),
+                "the checkpoint has a wrong checksum; each high watermark begins at its log start offset");
+            offsets.clear();
+            unless_disk_full(self.shared.write_offsets(REPLICATION_CHECKPOINT, &offsets))?;
+        }
+        Ok((offsets, checksum))
     }
 }

@@ -3,6 +3,7 @@
 mod every_byte;
 mod exact_listing;
 mod finders;
+mod high_watermarks;
 mod log_starts;
 mod losses;
 mod swaps;
