@@ -10,6 +10,7 @@
 //! - A missing or shorter segment in the middle is a gap, which is `lost` if no source has it. Without an exact listing
 //!   it is a gap too, unless the log is compacted there.
 //! - A compacted segment that is a copy from before its cleaning is kept aside, which leaves a gap.
+//! - After a clean shutdown, an unlisted segment that overlaps a listed one is kept aside.
 //! - A log may end before its recovery point, or before a high watermark that the crash cannot have undone. An only
 //!   replica then continues after a `lost` gap, also if its directory is missing. Any other reports an unclean
 //!   shutdown, and continues in the same way if it is elected with any batch left. Without an exact listing, the broker
@@ -36,6 +37,7 @@ pub(crate) mod checksums;
 pub(crate) mod compare;
 pub(crate) mod comparison;
 pub(crate) mod directory;
+mod extra_segments;
 pub(crate) mod format;
 pub(crate) mod lost_logs;
 pub(crate) mod store;

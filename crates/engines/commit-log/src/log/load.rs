@@ -162,6 +162,7 @@ impl Loader {
             self.options.synced_end = closed.copied().fold(self.options.synced_end, Offset::max);
         }
         self.reopen_restored_end()?;
+        self.set_aside_extra_segments()?;
         self.replace_uncleaned_copies()?;
         self.check_txn_indexes()?;
         if self.options.clean {

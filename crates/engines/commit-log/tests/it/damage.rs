@@ -2,6 +2,7 @@
 
 mod every_byte;
 mod exact_listing;
+mod extra_segments;
 mod finders;
 mod high_watermarks;
 mod log_starts;
