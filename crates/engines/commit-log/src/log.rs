@@ -38,6 +38,7 @@ mod synced_part;
 mod tiering;
 mod topic_id;
 mod truncate;
+mod unknown_batches;
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -101,6 +102,8 @@ pub struct Log {
     journalling: Option<Box<Journalling>>,
     /// Whether the log may have had records after its present end.
     has_unknown_end: bool,
+    /// Set whenever the producer states may have begun to lack batches. The next producer's append checks that.
+    may_lack_batches: bool,
     /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
     leader_epoch: Option<LeaderEpoch>,
     /// The state of the last of `segments`.
@@ -323,6 +326,7 @@ impl Log {
 
     fn publish_segments(&mut self) {
         self.assert_segments();
+        self.may_lack_batches = true;
         self.shared.segments.store(Arc::new(self.segments.clone()));
     }
 

@@ -76,12 +76,10 @@ impl Log {
                 duplicate: true,
             });
         }
-        let marker = checked.map_err(|error| match error {
-            AppendError::OutOfOrderSequence { producer_id, .. } if self.awaits_producers() => {
-                AppendError::UncheckedSequence { producer_id }
-            }
-            error => error,
-        })?;
+        if self.may_lack_batches && matches!(origin, AppendOrigin::Client { .. }) {
+            self.check_sequence_is_known(&stamped.header, checked.as_ref().err())?;
+        }
+        let marker = checked?;
         let header = stamped.header;
         let staged = Staged {
             base_offset: header.base_offset,

@@ -125,6 +125,7 @@ impl Log {
         let (states, from) = load_snapshot(disk, &self.path, &mut self.snapshots, end, now, expiration_ms)?;
         let from = from.max(self.segments.first().map_or(end, |first| first.base_offset));
         self.producers = replay(&self.segments, from..end, states)?.adopt();
+        self.may_lack_batches = true;
         Ok(())
     }
 }
@@ -277,6 +278,7 @@ impl Loader {
 
             lost_tail: None,
             has_unknown_end: false,
+            may_lack_batches: true,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
             visits: super::maintenance::Visits::NONE,

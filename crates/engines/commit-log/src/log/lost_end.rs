@@ -199,7 +199,9 @@ impl Log {
         let rolled = self.roll(now);
         self.or_offline(rolled)?;
         segment.add_damage(&Damage { proof, ..Damage::new(Flaw::Gap, size..size, lost) });
-        if !self.producers.open_transactions().is_empty() {
+        if self.producers.open_transactions().is_empty() {
+            segment.set_staleness(segment.staleness().max(Staleness::LacksBatches));
+        } else {
             segment.set_staleness(Staleness::LacksMarker);
             segment.txn_index.mark_damaged();
         }

@@ -13,7 +13,7 @@ use super::snapshot_source::SnapshotSource;
 use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, SparseIndex};
-use crate::integrity::damage::{Damage, DamageKind, RepairState};
+use crate::integrity::damage::DamageKind;
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::{CheckedScan, Origin};
@@ -80,14 +80,6 @@ impl ReindexJob {
 }
 
 impl Log {
-    /// Returns whether the producer states lack batches, and a repair may still restore them.
-    #[cold]
-    pub(super) fn awaits_producers(&self) -> bool {
-        let is_lost = |it: &Damage| it.repair.state == RepairState::Lost;
-        self.segments.iter().any(|it| it.staleness() != Staleness::Current)
-            && self.segments.iter().all(|it| it.find_damage(is_lost).is_none())
-    }
-
     /// Returns a job for a segment whose indexes need a rebuild: the active one, or else the oldest. Only one job per
     /// log may run at a time.
     pub fn reindex_job(&self) -> Option<ReindexJob> {

@@ -9,6 +9,7 @@ mod log_starts;
 mod losses;
 mod swaps;
 mod undamaged;
+mod unknown_batches;
 
 use std::collections::BTreeSet;
 
