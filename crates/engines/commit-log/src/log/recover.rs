@@ -98,7 +98,9 @@ impl Loader {
             }
             if !complete || overlaps {
                 let rest = Boundary { position: sound_bytes, offset: end };
-                if next_base.is_some() || ends_in_damage || !is_incomplete_batch(&segment, rest)? {
+                let may_have_batches =
+                    next_base.is_some() || ends_in_damage || !is_incomplete_batch(&segment, rest)?;
+                if may_have_batches {
                     self.report.logs_shortened = 1;
                     // If a damaged base offset has moved the last batch ahead, what follows it seems out of order.
                     self.gap_before_last = self.last_gap;
@@ -111,6 +113,10 @@ impl Loader {
                         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
                     }
                     self.truncate_segment(&segment, sound_bytes)?;
+                    if may_have_batches {
+                        // After another power failure they could follow new batches, with fitting offsets.
+                        segment.log.sync().during("sync", || segment.log.path())?;
+                    }
                 }
                 break;
             }

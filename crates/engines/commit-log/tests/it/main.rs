@@ -17,6 +17,7 @@ mod life;
 mod model;
 mod overtaken_syncs;
 mod retries;
+mod second_crash;
 mod support;
 mod tiering;
 mod time_limits;

@@ -1,0 +1,36 @@
+//! A power failure soon after a recovery that has truncated a segment.
+
+use ottla_commit_log::SimDisk;
+use ottla_commit_log::disk::{CrashImage, SimDamage};
+use ottla_model::Offset;
+
+use crate::support::*;
+
+const SEGMENT: &str = "00000000000000000000.log";
+
+/// Returns a disk with five batches of one size after the recovery point, and that size.
+fn five_batches() -> (SimDisk, usize) {
+    let (disk, _dir, mut log) = new_log(&config());
+    (0..5).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
+    (disk.crash(CrashImage::ProcessKilled), log.size_bytes() as usize / 5)
+}
+
+#[test]
+fn batches_that_recovery_has_truncated_do_not_return_after_new_ones() {
+    let (disk, size) = five_batches();
+    disk.damage(&path_of(SEGMENT), SimDamage::Flip { position: 2 * size as u64 - 1, mask: 1 }).unwrap();
+    let (disk, _dir, mut log) = restart(&disk, &config());
+    assert_eq!(append(&mut log, batch(1, 3, NOW.0 + 1)).base_offset, Offset(1));
+    for seed in 0..50 {
+        let end = restart(&disk.crash(CrashImage::Torn(seed)), &config()).2.log_end_offset();
+        assert!(end <= Offset(2), "seed {seed}: the log ends at {end}");
+    }
+}
+
+#[test]
+fn recovery_does_not_wait_for_the_disk_to_truncate_the_write_that_a_kill_has_cut_short() {
+    let (disk, size) = five_batches();
+    write(&disk, SEGMENT, &read(&disk, SEGMENT)[..5 * size - 1]);
+    let (disk, _dir, log) = restart(&disk, &config());
+    assert_eq!((log.log_end_offset(), disk.syncs(|path| path.ends_with(SEGMENT))), (Offset(4), 0));
+}
