@@ -236,6 +236,14 @@ impl FileHandle {
         Ok(self.get_with(OpenMode::ReadWrite)?)
     }
 
+    /// Like [`Self::get`], but returns `None` for a file that is missing although its log has not removed it.
+    pub(crate) fn get_unless_missing(self: &Arc<Self>) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        match self.get() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !self.is_removed() => Ok(None),
+            file => file.map(Some),
+        }
+    }
+
     /// Like [`Self::get`], but creates the file if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         Ok(self.get_with(OpenMode::Create)?)

@@ -368,8 +368,10 @@ impl Log {
             return Ok(());
         }
         let old = self.active.segment.clone();
-        if self.allocated_to > self.active.size {
-            old.file()?.release().during("truncate", || old.log.path())?;
+        if self.allocated_to > self.active.size
+            && let Some(file) = old.file_unless_missing()?
+        {
+            file.release().during("truncate", || old.log.path())?;
         }
         old.become_inactive()?;
         self.mark_roll()?;

@@ -89,7 +89,8 @@ impl BatchAt<'_> {
 /// A walk over `[position, end)` of a file.
 pub(crate) struct BatchScan {
     log: Arc<FileHandle>,
-    file: Arc<dyn DiskFile>,
+    /// `None` if the file is missing, which is damage like unreadable bytes.
+    file: Option<Arc<dyn DiskFile>>,
     walk: Walk,
     chunk: Vec<u8>,
     /// File position of `chunk[0]`, and how much of it is filled and used up.
@@ -100,7 +101,7 @@ pub(crate) struct BatchScan {
     /// Whether the last batch was so large that reading ahead is a waste for [`Walk::Headers`].
     large: bool,
     ends_at_damage: bool,
-    /// Whether the last read has failed with `EIO`.
+    /// Whether the last read has failed with `EIO`, or for lack of a file.
     pub is_unreadable: bool,
     bounds: OffsetBounds,
 }
@@ -114,7 +115,7 @@ impl BatchScan {
     ) -> Result<Self, StorageError> {
         Ok(Self {
             log: log.clone(),
-            file: log.get().during("open", || log.path())?,
+            file: log.get_unless_missing().during("open", || log.path())?,
             walk,
             chunk: Vec::new(),
             chunk_position: position,
@@ -145,6 +146,10 @@ impl BatchScan {
     /// Makes the scan end, instead of failing, at the first bytes that are not a complete batch.
     pub(crate) fn until_damage(self) -> Self {
         Self { ends_at_damage: true, ..self }
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.file.is_some()
     }
 
     /// Returns the position after the last valid batch.
@@ -228,6 +233,10 @@ impl BatchScan {
         if self.filled - self.used >= needed {
             return Ok(true);
         }
+        let Some(file) = &self.file else {
+            self.is_unreadable = true;
+            return Ok(false);
+        };
         self.chunk.copy_within(self.used..self.filled, 0);
         self.chunk_position += self.used as u64;
         self.filled -= self.used;
@@ -246,7 +255,7 @@ impl BatchScan {
         }
         while self.filled < wanted {
             let position = self.chunk_position + self.filled as u64;
-            let read = self.file.read_at(&mut self.chunk[self.filled..wanted], position);
+            let read = file.read_at(&mut self.chunk[self.filled..wanted], position);
             self.is_unreadable = read.as_ref().is_err_and(is_unreadable);
             match if self.is_unreadable { 0 } else { read.during("read", || self.log.path())? } {
                 0 => break,

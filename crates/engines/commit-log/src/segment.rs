@@ -152,6 +152,11 @@ impl Segment {
         self.log.get().during("open", || self.log.path())
     }
 
+    /// Returns the log file, unless somebody else has removed it.
+    pub(crate) fn file_unless_missing(&self) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
+        self.log.get_unless_missing().during("open", || self.log.path())
+    }
+
     /// The largest timestamp and the last offset of its batch; timestamp -1 for none.
     pub(crate) fn max_timestamp(&self) -> Result<TimeEntry, StorageError> {
         self.max_timestamp.get_or_read(|| self.read_max_timestamp())
@@ -207,7 +212,8 @@ impl Segment {
     pub(crate) fn modified(&self) -> Result<Millis, StorageError> {
         let path = self.log.path();
         match self.log.disk().modified_ms(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound && self.has_damage() => {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.log.is_removed() => {
+                self.log.mark_suspect();
                 Ok(self.created)
             }
             modified => modified.map(Millis).during("stat", || path),

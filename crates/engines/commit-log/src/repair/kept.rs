@@ -176,7 +176,9 @@ impl DirShared {
             return Ok(());
         };
         let Some(position) = position else { return self.keep_segment(segment, &stem_of(dir, &offsets)) };
-        if disk.space(&self.path).is_ok_and(|(_, usable)| usable < size - position) {
+        if segment.file_unless_missing()?.is_none() {
+            return Ok(());
+        } else if disk.space(&self.path).is_ok_and(|(_, usable)| usable < size - position) {
             return Err(StorageError::Full(self.path.clone()));
         }
         self.add_kept(&stem_of(dir, &offsets), |path| {
@@ -200,12 +202,9 @@ impl DirShared {
 
     fn keep_segment(&self, segment: &Segment, stem: &Path) -> Result<(), StorageError> {
         let (disk, source) = (self.context.files.disk(), segment.log.path());
+        let Some(file) = segment.file_unless_missing()? else { return Ok(()) };
         self.add_kept(stem, |path| {
-            segment
-                .file()?
-                .sync()
-                .and_then(|()| disk.rename(&source, path))
-                .during("rename", || source.clone())
+            file.sync().and_then(|()| disk.rename(&source, path)).during("rename", || source.clone())
         })
     }
 

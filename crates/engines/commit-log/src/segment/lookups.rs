@@ -71,7 +71,9 @@ impl Segment {
         {
             let position = u64::from(entry.position);
             // The caller's own read reports a file that cannot be opened.
-            let Ok(mut scan) = self.scan(position, Walk::Headers) else { break };
+            let Some(mut scan) = self.scan(position, Walk::Headers).ok().filter(BatchScan::has_file) else {
+                break;
+            };
             let found = scan
                 .peek()?
                 .filter(|(it, _)| it.base_offset >= known.offset && it.last_offset() <= entry.offset);

@@ -7,6 +7,7 @@ mod finders;
 mod high_watermarks;
 mod log_starts;
 mod losses;
+mod missing_files;
 mod swaps;
 mod undamaged;
 mod unknown_batches;
