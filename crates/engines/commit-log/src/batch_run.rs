@@ -40,17 +40,28 @@ impl LogView {
         max_bytes: usize,
     ) -> Result<Option<BatchRun>, ReadError> {
         // The segments are loaded after the bound, so that they hold everything below it.
-        let (bound, segments) = (self.limit(limit), self.shared.segments.load_full());
+        let bound = self.limit(limit);
+        self.with_segments(|segments| self.read_run_in(segments, &wanted, (limit, bound), max_bytes))
+    }
+
+    /// Implements [`Self::read_run`]. `bound` is the offset of `limit`.
+    fn read_run_in(
+        &self,
+        segments: &[Arc<Segment>],
+        wanted: &Range<Offset>,
+        (limit, bound): (ReadLimit, Offset),
+        max_bytes: usize,
+    ) -> Result<Option<BatchRun>, ReadError> {
         let (offset, log_start) = (wanted.start, self.log_start_offset());
         if offset < log_start {
             return Err(ReadError::OffsetOutOfRange { offset, log_start, log_end: self.log_end_offset() });
         } else if offset >= bound {
             return Ok(None);
         }
-        self.check_local(&segments, offset)?;
+        self.check_local(segments, offset)?;
         let wanted = offset..wanted.end.min(bound);
         let found = match self.run_in_tail(&wanted, max_bytes) {
-            None => self.or_offline(run_in_segments(self, &segments, &wanted, max_bytes))?,
+            None => self.or_offline(run_in_segments(self, segments, &wanted, max_bytes))?,
             found => found,
         };
         let Some(Found { segment, positions, offsets }) = found.filter(|it| it.offsets.start < bound) else {
@@ -58,7 +69,7 @@ impl LogView {
         };
         let mut aborted = Vec::new();
         if limit == ReadLimit::LastStableOffset {
-            aborted = self.or_offline(aborted_batches(self, &segments, &segment, &positions, &offsets))?;
+            aborted = self.or_offline(aborted_batches(self, segments, &segment, &positions, &offsets))?;
         }
         // A truncation may have replaced the batches, or reopened a transaction.
         if self.limit(limit) < offsets.end {

@@ -61,6 +61,11 @@ impl StorageError {
         matches!(Errno::from_io_error(source), Some(Errno::IO | Errno::NXIO | Errno::NODEV))
     }
 
+    /// Returns whether a file could not be found.
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+
     pub(crate) fn corrupt(path: impl Into<PathBuf>, reason: impl Into<String>) -> Self {
         Self::Corrupt { path: path.into(), reason: reason.into() }
     }

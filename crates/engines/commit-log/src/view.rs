@@ -5,6 +5,7 @@
 //! bytes are not written. It knows nothing of how a log is written.
 
 mod integrity;
+mod overtaken;
 mod trailing_gap;
 
 use std::ops::{ControlFlow, Deref, Range};
@@ -321,25 +322,28 @@ impl LogView {
             return Err(ReadError::OffsetOutOfRange { offset: fetch_offset, log_start, log_end });
         }
         let upper_bound = upper_bound.min(log_end);
-        let nothing = ReadPlan { upper_bound: fetch_offset, ..ReadPlan::default() };
         if fetch_offset >= upper_bound {
-            return Ok(nothing);
+            return Ok(ReadPlan::nothing_at(fetch_offset));
         }
         let request = ReadRequest { fetch_offset, upper_bound, max_bytes, first_batch };
         if let Some(plan) = self.read_tail(&request) {
             return Ok(plan);
         }
-        let segments = self.shared.segments.load_full();
-        self.check_local(&segments, fetch_offset)?;
-        let mut at = holder(&segments, fetch_offset);
+        self.with_segments(|segments| self.read_segments(segments, &request))
+    }
+
+    fn read_segments(&self, segments: &[Arc<Segment>], request: &ReadRequest) -> Result<ReadPlan, ReadError> {
+        let ReadRequest { fetch_offset, upper_bound, .. } = *request;
+        self.check_local(segments, fetch_offset)?;
+        let mut at = holder(segments, fetch_offset);
         while let Some(segment) = segments.get(at).filter(|segment| segment.base_offset < upper_bound) {
             let next_base = segments.get(at + 1).map(|next| next.base_offset);
-            if let Some(plan) = self.or_offline(self.read_segment(segment, next_base, &request))? {
+            if let Some(plan) = self.or_offline(self.read_segment(segment, next_base, request))? {
                 return Ok(plan);
             }
             at += 1;
         }
-        Ok(nothing)
+        Ok(ReadPlan::nothing_at(fetch_offset))
     }
 
     /// As [`Self::read`] for a read-committed consumer. Also returns the aborted transactions that overlap the plan.
@@ -357,10 +361,15 @@ impl LogView {
         if plan.base_offset.is_none() {
             return Ok((plan, Vec::new()));
         }
-        let aborted = self.aborted_in(&segments, fetch_offset..plan.upper_bound)?;
+        let aborted = match self.aborted_in(&segments, fetch_offset..plan.upper_bound) {
+            Err(error) if self.is_overtaken(&error, &segments) => {
+                return self.read_committed(fetch_offset, last_stable, max_bytes, first_batch);
+            }
+            aborted => aborted?,
+        };
         if self.last_stable_offset() < plan.upper_bound || !self.is_unchanged(changes) && !self.is_deleted() {
             // A truncation may have reopened a transaction and removed its index entry, or a repair added one.
-            return Ok((ReadPlan { upper_bound: fetch_offset, ..ReadPlan::default() }, Vec::new()));
+            return Ok((ReadPlan::nothing_at(fetch_offset), Vec::new()));
         }
         Ok((plan, aborted))
     }
@@ -530,7 +539,7 @@ impl LogView {
         from: Offset,
         upper_bound: Offset,
     ) -> Result<Vec<AbortedTxn>, StorageError> {
-        self.aborted_in(&self.shared.segments.load_full(), from..upper_bound)
+        self.with_segments(|segments| self.aborted_in(segments, from..upper_bound))
     }
 
     /// As [`Self::aborted_transactions`], for a range that starts in the tier. Also returns the offset from which the
@@ -547,11 +556,14 @@ impl LogView {
     /// ListOffsets by time: the first record with at least this timestamp, from the log start on. The caller compares
     /// the offset with its limit.
     pub fn offset_for_timestamp(&self, timestamp: Millis) -> Result<Option<(Millis, Offset)>, StorageError> {
-        self.or_offline(self.find_timestamp(timestamp))
+        self.or_offline(self.with_segments(|segments| self.find_timestamp(segments, timestamp)))
     }
 
-    fn find_timestamp(&self, timestamp: Millis) -> Result<Option<(Millis, Offset)>, StorageError> {
-        let segments = self.shared.segments.load_full();
+    fn find_timestamp(
+        &self,
+        segments: &[Arc<Segment>],
+        timestamp: Millis,
+    ) -> Result<Option<(Millis, Offset)>, StorageError> {
         for (at, segment) in segments.iter().enumerate() {
             if segment.max_timestamp()?.timestamp >= timestamp
                 && let Some(found) = self.locate_timestamp(segment, timestamp)?
@@ -564,7 +576,7 @@ impl LogView {
             }
         }
         // No record after a lost end shows that the lost ones were older.
-        if let [.., before, last] = &segments[..]
+        if let [.., before, last] = segments
             && last.size_bytes() == 0
             && last.base_offset > self.log_start_offset()
         {
@@ -575,11 +587,13 @@ impl LogView {
 
     /// ListOffsets MAX_TIMESTAMP: the largest timestamp from the log start on, and the first record that has it.
     pub fn max_timestamp(&self) -> Result<Option<(Millis, Offset)>, StorageError> {
-        self.or_offline(self.find_max_timestamp())
+        self.or_offline(self.with_segments(|segments| self.find_max_timestamp(segments)))
     }
 
-    fn find_max_timestamp(&self) -> Result<Option<(Millis, Offset)>, StorageError> {
-        let segments = self.shared.segments.load_full();
+    fn find_max_timestamp(
+        &self,
+        segments: &[Arc<Segment>],
+    ) -> Result<Option<(Millis, Offset)>, StorageError> {
         let log_start = self.log_start_offset();
         let first = segments.partition_point(|segment| segment.base_offset <= log_start).saturating_sub(1);
         let mut best: Option<(Millis, &Arc<Segment>)> = None;
@@ -656,6 +670,10 @@ impl ReadRequest {
 }
 
 impl ReadPlan {
+    fn nothing_at(offset: Offset) -> Self {
+        Self { upper_bound: offset, ..Self::default() }
+    }
+
     /// Returns the offset after the part, if it has only the empty batches for offsets that have been given up.
     #[inline]
     pub fn end_of_loss(&self) -> Option<Offset> {

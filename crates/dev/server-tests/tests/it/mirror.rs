@@ -185,11 +185,7 @@ impl Site {
     async fn batches(&self, mut offset: i64) -> Vec<Batch> {
         let mut all = Vec::new();
         loop {
-            let mut data = self.fetch(offset, 0).await;
-            // The cleaner can delete a segment during a read, which a client then retries.
-            if data.error_code == ErrorCode::KafkaStorageError.code() {
-                data = self.fetch(offset, 0).await;
-            }
+            let data = self.fetch(offset, 0).await;
             let (0, Some(Records::Bytes(bytes))) = (data.error_code, data.records.clone()) else {
                 panic!("{data:?}")
             };

@@ -15,6 +15,7 @@ mod invariants;
 mod journal;
 mod life;
 mod model;
+mod overtaken_reads;
 mod overtaken_syncs;
 mod retries;
 mod second_crash;
