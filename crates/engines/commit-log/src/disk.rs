@@ -58,6 +58,16 @@ pub struct FileIdentity {
     pub created_ns: i128,
 }
 
+/// What has become of the name of an open file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Naming {
+    Unchanged,
+    /// No file has the name, but the open one has another.
+    Moved,
+    /// Another file has the name, or the open one has none left.
+    Lost,
+}
+
 /// Names and directories.
 pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
@@ -144,6 +154,11 @@ pub trait DiskFile: Send + Sync + Debug {
     fn release(&self) -> io::Result<()> {
         let len = self.len()?;
         self.set_len(len)
+    }
+
+    /// Returns whether `path` still leads to this file.
+    fn naming(&self, _path: &Path) -> io::Result<Naming> {
+        Ok(Naming::Unchanged)
     }
 
     /// For `sendfile`; `None` where there is no descriptor.

@@ -9,6 +9,7 @@
 
 mod append_file;
 mod open_file;
+mod successor;
 mod unsynced;
 
 use std::io;
@@ -256,6 +257,29 @@ impl FileHandle {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             file => file?.sync().map(|()| true),
         }
+    }
+
+    /// Completes a sync of the whole file system, which does not notice that the file [has lost its name](successor).
+    pub(crate) fn secure_name(&self) -> io::Result<()> {
+        self.open_file().map_or(Ok(()), |file| file.secure_name())
+    }
+
+    /// Returns whether a sync has found that the open file has lost its name.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.open_file().is_some_and(|file| file.is_replaced())
+    }
+
+    /// Leaves a file that has lost its name for the one that has it. No write may be in progress.
+    pub(crate) fn reopen_if_replaced(&self) -> io::Result<()> {
+        if let Some(file) = self.open_file().filter(|file| file.is_replaced()) {
+            self.blocking(|| file.sync())?;
+            self.close();
+        }
+        Ok(())
+    }
+
+    fn open_file(&self) -> Option<Arc<OpenFile>> {
+        self.state.lock().open.upgrade()
     }
 
     /// Sets a flag that asks for a rebuild of this index, and lets the maintenance of logs know.

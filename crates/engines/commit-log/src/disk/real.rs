@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
-use super::{DirEntry, Disk, DiskFile, OpenMode};
+use super::{DirEntry, Disk, DiskFile, Naming, OpenMode};
 
 /// The limit of slices in one vectored write on Linux (`IOV_MAX`).
 const SLICES_PER_WRITE_MAX: usize = 1024;
@@ -287,6 +287,16 @@ impl DiskFile for RealFile {
     /// Reserving space is only a hint, and there is no portable way to do it without changing the length.
     #[cfg(not(target_os = "linux"))]
     fn allocate(&self, _position: u64, _len: u64) {}
+
+    fn naming(&self, path: &Path) -> io::Result<Naming> {
+        let own = self.file.metadata()?;
+        match fs::metadata(path) {
+            Ok(named) if (named.dev(), named.ino()) == (own.dev(), own.ino()) => Ok(Naming::Unchanged),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(_) if own.nlink() > 0 => Ok(Naming::Moved),
+            _ => Ok(Naming::Lost),
+        }
+    }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.file.as_fd())

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ottla_model::random::Random;
 use parking_lot::Mutex;
 
-use super::{DirEntry, Disk, DiskFile, FileIdentity, OpenMode};
+use super::{DirEntry, Disk, DiskFile, FileIdentity, Naming, OpenMode};
 
 use damage::Defects;
 pub use damage::SimDamage;
@@ -759,6 +759,15 @@ impl DiskFile for SimFile {
     }
 
     fn allocate(&self, _position: u64, _len: u64) {}
+
+    fn naming(&self, path: &Path) -> io::Result<Naming> {
+        let state = self.state.lock();
+        Ok(match state.file_id(path) {
+            Ok(id) if id == self.id => Naming::Unchanged,
+            Err(_) if state.names.values().any(|node| *node == Node::File(self.id)) => Naming::Moved,
+            _ => Naming::Lost,
+        })
+    }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         None

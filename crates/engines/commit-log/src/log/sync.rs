@@ -12,7 +12,7 @@ use super::epochs_file::PendingEpochs;
 use super::roll_marker::RollMarker;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, StorageError};
-use crate::file_cache::FileCache;
+use crate::file_cache::{FileCache, FileHandle};
 use crate::names;
 use crate::segment::{Segment, holder, remove_if_there};
 
@@ -115,6 +115,8 @@ pub struct SyncOutcome {
     roll_markers: Vec<(RollMarker, PathBuf)>,
     names: [Option<u64>; 2],
     visited_at: Monotonic,
+    /// The segment files that have lost their names.
+    replaced: Vec<Arc<FileHandle>>,
     result: Result<(), StorageError>,
 }
 
@@ -152,7 +154,7 @@ impl SyncJob {
         }
         for (job, result) in jobs.iter().zip(&mut results) {
             if result.is_ok() {
-                *result = job.install();
+                *result = job.secure_names().and_then(|()| job.install());
             }
         }
         let names = disk.sync_all(dir).map_err(|error| error.to_string());
@@ -197,6 +199,7 @@ impl SyncJob {
             roll_markers: self.roll_markers,
             names: self.names,
             visited_at: self.visited_at,
+            replaced: self.segments.iter().map(|it| &it.log).filter(|it| it.is_replaced()).cloned().collect(),
             result,
         }
     }
@@ -261,6 +264,10 @@ impl SyncJob {
             Some((path, _)) if self.closing => self.sync_file(path),
             _ => Ok(()),
         }
+    }
+
+    fn secure_names(&self) -> Result<(), StorageError> {
+        self.segments.iter().try_for_each(|it| it.log.secure_name().during("sync", || it.log.path()))
     }
 
     fn sync_file(&self, path: &Path) -> Result<(), StorageError> {
@@ -428,6 +435,9 @@ impl Log {
     /// would hide the loss.
     pub fn complete_sync(&mut self, outcome: SyncOutcome) -> Result<(), StorageError> {
         self.or_offline(outcome.result)?;
+        for file in &outcome.replaced {
+            self.or_offline(file.reopen_if_replaced().during("sync", || file.path()))?;
+        }
         self.epochs_dirty |= outcome.skipped_epochs;
         let [names, own_name] = outcome.names;
         self.names.synced(names);

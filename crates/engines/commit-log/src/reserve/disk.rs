@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{Priority, Reserve};
 use crate::claim;
-use crate::disk::{DirEntry, Disk, DiskFile, FileIdentity, OpenMode};
+use crate::disk::{DirEntry, Disk, DiskFile, FileIdentity, Naming, OpenMode};
 use crate::error::is_out_of_space;
 
 /// The disk of all log directories of a process.
@@ -199,6 +199,10 @@ impl DiskFile for ReservingFile {
 
     fn allocate(&self, position: u64, len: u64) {
         self.file.allocate(position, len);
+    }
+
+    fn naming(&self, path: &Path) -> io::Result<Naming> {
+        self.file.naming(path)
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {

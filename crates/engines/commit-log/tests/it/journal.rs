@@ -2,6 +2,7 @@
 
 mod crashes;
 mod damage;
+mod replaced_files;
 mod workload;
 
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file};

@@ -17,6 +17,7 @@ mod life;
 mod model;
 mod overtaken_reads;
 mod overtaken_syncs;
+mod replaced_files;
 mod retries;
 mod second_crash;
 mod support;
