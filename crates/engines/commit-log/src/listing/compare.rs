@@ -298,7 +298,7 @@ impl Log {
         };
         let has_gap = segment
             .update_damage(|ranges| {
-                ranges.last_mut().filter(|it| it.offsets.end == end).map(|it| it.proof = proof)
+                ranges.last_mut().filter(|it| it.offsets.end == end).map(|it| it.proof = it.proof.max(proof))
             })
             .is_some();
         if has_gap && comparison.in_transaction.contains(&segment.base_offset) {

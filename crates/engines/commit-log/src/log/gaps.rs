@@ -8,10 +8,12 @@
 //! - So is a lone gap before the last batch, because no checksum covers a base offset and no later batch confirms it.
 //! - A roll leaves an empty marker file, named after the old segment and its size, until that segment is synced. A
 //!   segment that is shorter than its marker says has a *lost tail*, which a leader may truncate too.
+//! - If a transaction is open where an only replica has lost offsets, its outcome is unknown, and an operator decides.
 //!
 //! Until the replica has a role, its high watermark stays at or before the gap. A marker with the segment's actual size
 //! carries an unconfirmed gap across restarts. Once the recovery point has passed a gap, it is no lost tail any more.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use ottla_model::{Offset, TopicPartition};
@@ -20,6 +22,8 @@ use super::Log;
 use super::loader::Loader;
 use super::roll_marker::{RollMarker, remove_markers};
 use crate::error::{StorageError, unless_disk_full};
+use crate::integrity::damage::{Damage, Flaw, Proof};
+use crate::segment::{Segment, Staleness};
 
 /// The gaps that loading a log has found, each as the offset at which it starts.
 #[derive(Clone, Copy, Default, Debug)]
@@ -69,7 +73,11 @@ impl Loader {
                 marker.base_offset == segment.base_offset && marker.size_bytes > segment.size_bytes()
             };
             // Apache Kafka does not remove markers, so one before the recovery point may be arbitrarily old.
-            if !was_synced && self.roll_markers.iter().any(was_longer) {
+            let is_lost_tail = !was_synced && self.roll_markers.iter().any(was_longer);
+            if is_lost_tail || is_loss {
+                self.hold_open_transactions(segment, end..next_base);
+            }
+            if is_lost_tail {
                 tracing::warn!(path = %path.display(), from = %end, to = %next_base,
                     "offsets are missing: the end of the segment was lost before it was synced");
                 gaps.lost_tail.get_or_insert(end);
@@ -90,6 +98,19 @@ impl Loader {
             gaps.unconfirmed.get_or_insert(from);
         }
         Ok(gaps)
+    }
+
+    /// Records a gap that an only replica will keep as a loss, if it may have had the marker of a transaction. The
+    /// producer's next marker would otherwise decide that transaction too.
+    fn hold_open_transactions(&self, segment: &Segment, gap: Range<Offset>) {
+        // With fsync no record after the gap was acknowledged, so the leader truncates there.
+        let keeps_gap = self.options.is_only_replica && !self.options.is_fsync;
+        if keeps_gap && self.comparison.in_transaction.contains(&segment.base_offset) {
+            let size = segment.size_bytes();
+            segment.add_damage(&Damage { proof: Proof::Loss, ..Damage::new(Flaw::Gap, size..size, gap) });
+            segment.set_staleness(Staleness::LacksMarker);
+            segment.txn_index.mark_damaged();
+        }
     }
 }
 
