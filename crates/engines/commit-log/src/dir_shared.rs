@@ -80,8 +80,10 @@ pub(crate) struct Listing {
     pub is_continued: bool,
     /// The logs that have been created, deleted or rewritten since the file was written.
     pub outdated: BTreeSet<TopicPartition>,
-    /// The logs whose stored entries are from the exact listing of another directory.
-    pub adopted: BTreeSet<TopicPartition>,
+    /// The logs whose stored entries are from the exact listing of another directory, each with that directory.
+    pub adopted: BTreeMap<TopicPartition, Weak<DirShared>>,
+    /// The log directory of each log that another one has adopted.
+    pub moved_to: BTreeMap<TopicPartition, PathBuf>,
 }
 
 /// The journal's threads may outlive the directory's lock.

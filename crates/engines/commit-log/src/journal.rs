@@ -13,11 +13,13 @@
 //! - Files retire oldest first, so a `void` outlives the entries that it cancels.
 //! - After a failure nothing is committed or retired.
 
+mod destination;
 mod format;
 mod mark;
 mod outbox;
 pub(crate) mod replay;
 mod segment_sync;
+pub(crate) mod stranded;
 mod upkeep;
 mod writer;
 

@@ -32,6 +32,7 @@ mod retention;
 mod retries;
 mod roll_marker;
 mod snapshot_source;
+mod stranded;
 mod swap;
 mod sync;
 mod synced_part;

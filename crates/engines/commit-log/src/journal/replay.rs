@@ -9,27 +9,24 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use ottla_model::{Offset, Uuid};
+use ottla_model::{Offset, TopicPartition, Uuid};
 use ottla_record::BatchHeader;
 use tracing::warn;
 
+use super::destination::{Destination, StrandedRun};
 use super::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
 use super::segment_sync::sync_segments;
-use super::{JournalConfig, SegmentKey, mark};
-use crate::checkpoint::{REPLICATION_CHECKPOINT, parse_offsets};
+use super::{JournalConfig, SegmentKey, mark, stranded};
 use crate::claim;
 use crate::dir_shared::DirShared;
-use crate::disk::{Disk, read_file};
-use crate::error::{IoContext, StorageError, is_out_of_space, unless_disk_full};
-use crate::file_cache::{FileCache, FileHandle};
+use crate::disk::{DirEntry, Disk, read_file};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::integrity::damage::DamageKind;
 use crate::listing::changes::Change;
 use crate::names::{self, METADATA_TOPIC};
-use crate::reserve::{Priority, Reserve};
 use crate::segment::remove_if_there;
-use crate::text_file::{is_same_topic, read_lossy, read_topic_id};
+use crate::text_file::{is_same_topic, read_topic_id};
 
 /// What replay does with a damaged journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +63,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
     if paths.is_empty() && marked.is_none() {
         return Ok(ReplayOutcome::NoJournal);
     }
+    shared.listing.lock().moved_to.retain(|partition, _| !has_deleted_dir(&listed, partition));
     let sync_dir = || disk.sync_dir(dir).during("sync", || dir.to_owned());
     let delete = |path: &PathBuf| remove_if_there(disk, path).and_then(|()| sync_dir());
     // A killed process may have left changes of names that a power failure would still undo.
@@ -95,7 +93,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
     match survey.damage.take() {
         Some(damage) if on_damage == OnDamage::Discard => {
             survey.lost = None;
-            survey.apply(dir, files, &shared.reserve, Writes::Continuing)?;
+            survey.apply(shared, Writes::Continuing)?;
             if !paths.iter().any(is_used) {
                 shared.note_missing_journal()?;
             }
@@ -117,15 +115,10 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         );
         claim::remove(disk, dir)?;
     }
-    let outcome = survey.apply(dir, files, &shared.reserve, Writes::All)?;
-    let has_last_copy = survey.mark_missing_ends(shared)?;
+    let outcome = survey.apply(shared, Writes::All)?;
     unless_disk_full(mark::expect_no_files(disk, dir))?;
     let retire = |path: &PathBuf| {
-        if has_last_copy || survey.lost.as_ref().is_some_and(|it| it.path == *path) {
-            set_aside(path)
-        } else {
-            delete(path)
-        }
+        if survey.lost.as_ref().is_some_and(|it| it.path == *path) { set_aside(path) } else { delete(path) }
     };
     // The header of a free file may not be durable yet, and its entries are the oldest.
     survey.free.iter().rev().chain(survey.used.iter().map(|used| &used.path)).try_for_each(retire)?;
@@ -150,10 +143,6 @@ struct Survey {
     logs: BTreeMap<u64, (String, Uuid)>,
     /// For each log number, its last commit and the offset after its batches there.
     ends: BTreeMap<u64, (u64, Offset)>,
-    /// For each log number, the base offset of its last segment with an entry.
-    last_segments: BTreeMap<u64, Offset>,
-    /// For each segment with entries that were not written, the first offset in those.
-    skipped: BTreeMap<SegmentKey, Offset>,
     lost: Option<Lost>,
     /// The first damage that is worse than one lost commit.
     damage: Option<StorageError>,
@@ -248,9 +237,7 @@ impl Survey {
                 Entry::Log { number, topic_id, dir_name } if is_partition(dir_name) => {
                     self.logs.insert(number, (dir_name.to_owned(), topic_id));
                 }
-                Entry::Bytes { segment: (number, base_offset), bytes, .. } => {
-                    let last = self.last_segments.entry(number).or_default();
-                    *last = base_offset.max(*last);
+                Entry::Bytes { segment: (number, _), bytes, .. } => {
                     let end = self.ends.entry(number).or_default();
                     *end = (commit, end_of(bytes)).max(*end);
                 }
@@ -305,98 +292,86 @@ impl Survey {
     }
 
     /// Leaves a marker in each log that may lack a write of the damaged commit.
-    fn mark_losses(&self, lost: &Lost, dir: &Path, files: &Arc<FileCache>) -> Result<(), StorageError> {
-        for (log, (dir_name, _)) in
-            self.logs.iter().filter(|(_, (name, _))| files.disk().list(&dir.join(name)).is_ok())
-        {
+    fn mark_losses(&self, lost: &Lost, shared: &DirShared) -> Result<(), StorageError> {
+        let disk = shared.context.files.disk();
+        let dirs = self.logs.iter().map(|(log, (dir_name, _))| (log, dir_of(shared, dir_name)));
+        for (log, dir) in dirs.filter(|(_, dir)| disk.list(dir).is_ok()) {
             let mut may_lack = lost.writes.is_none();
             for (segment, end) in lost.writes.iter().flatten().filter(|((number, _), _)| number == log) {
-                may_lack |= self.find(dir, files, *segment)?.is_some_and(|it| it.len < Some(*end));
+                may_lack |= self.find(shared, *segment)?.is_some_and(|it| it.len < Some(*end));
             }
             let later = self.ends.get(log).filter(|(commit, _)| *commit > lost.number).map(|(_, end)| *end);
             if let Some(end) = later.or(may_lack.then_some(Offset::MAX)) {
-                Change::Journal(end).mark(files.disk(), &dir.join(dir_name))?;
+                Change::Journal(end).mark(disk, &dir)?;
             }
         }
         Ok(())
     }
 
-    /// Leaves a marker in each log whose last segment could not take its entries, although its index, the listing or
-    /// the high watermark shows that what precedes them was stored. Returns whether there is one.
-    fn mark_missing_ends(&self, shared: &DirShared) -> Result<bool, StorageError> {
-        let (disk, mut has_marked) = (shared.context.files.disk(), false);
-        let checkpoint = read_lossy(disk, &shared.path.join(REPLICATION_CHECKPOINT))?.unwrap_or_default();
-        let high_watermarks = parse_offsets(&checkpoint).unwrap_or_default();
-        for (log, (dir_name, topic_id)) in &self.logs {
-            let Some((&base_offset, (_, end))) = self.last_segments.get(log).zip(self.ends.get(log)) else {
-                continue;
-            };
-            let Some((&first, partition)) =
-                self.skipped.get(&(*log, base_offset)).zip(names::parse_topic_partition(dir_name))
-            else {
-                continue;
-            };
-            let dir = shared.path.join(dir_name);
-            let files = disk.list(&dir).unwrap_or_default();
-            let last = |kind| {
-                files.iter().filter_map(|it| Some((names::parse_offset_file(&it.name, kind)?, it.len))).max()
-            };
-            let synced = shared.with_stored_checks(|file| file.logs.get(&partition).map(|it| it.synced_end));
-            let stored = synced.max(high_watermarks.get(&partition).copied()).unwrap_or_default();
-            let was_stored = match last(names::LOG).filter(|(base, _)| *base >= base_offset) {
-                None => stored > base_offset || last(names::INDEX).is_some_and(|it| it.0 == base_offset),
-                Some((base, _)) if base > base_offset => false,
-                Some((_, 0)) => stored > base_offset,
-                Some(_) => stored >= first,
-            };
-            if was_stored && read_topic_id(disk, &dir)? == Some(*topic_id) {
-                Change::Journal(*end).mark(disk, &dir)?;
-                has_marked = true;
-            }
-        }
-        Ok(has_marked)
-    }
-
     /// Writes the entries in order, and syncs their segments.
-    fn apply(
-        &mut self,
-        dir: &Path,
-        files: &Arc<FileCache>,
-        reserve: &Reserve,
-        allowed: Writes,
-    ) -> Result<ReplayOutcome, StorageError> {
+    fn apply(&self, shared: &DirShared, allowed: Writes) -> Result<ReplayOutcome, StorageError> {
+        let files = &shared.context.files;
         let mut segments = BTreeMap::<SegmentKey, Option<Destination>>::new();
         self.visit_bytes(files.disk(), |segment, position, bytes| {
             let destination = match segments.entry(segment) {
                 btree_map::Entry::Occupied(known) => known.into_mut(),
-                btree_map::Entry::Vacant(new) => new.insert(self.find(dir, files, segment)?),
+                btree_map::Entry::Vacant(new) => new.insert(self.find(shared, segment)?),
             };
             let overwritten = destination.as_mut().filter(|_| allowed == Writes::All);
             overwritten.map_or(Ok(()), |it| it.check_same_log(bytes, position))
         })?;
-        self.lost.iter().try_for_each(|lost| self.mark_losses(lost, dir, files))?;
-        let (mut writes, mut written_bytes, mut skipped) = (0, 0, BTreeMap::new());
+        self.lost.iter().try_for_each(|lost| self.mark_losses(lost, shared))?;
+        let (mut writes, mut written_bytes) = (0, 0);
+        // For each segment that has rejected an entry, its new segments, or `None` if the entries are skipped.
+        let mut stranded = BTreeMap::<SegmentKey, Option<Vec<StrandedRun>>>::new();
         self.visit_bytes(files.disk(), |segment, position, bytes| {
-            let destination = segments.get_mut(&segment).and_then(Option::as_mut);
-            // An entry past the end follows a write that was never synced, so it was not acknowledged. After a
-            // damaged commit it may have been.
-            if let Some(destination) =
-                destination.filter(|it| it.len.is_some_and(|len| len >= position || self.lost.is_some()))
+            let Some(destination) = segments.get_mut(&segment).and_then(Option::as_mut) else {
+                return Ok(());
+            };
+            // A damaged commit leaves a hole, which recovery finds.
+            if destination.len.is_some_and(|len| len >= position || self.lost.is_some())
                 && (allowed == Writes::All || destination.is_continued_by(bytes, position))
             {
-                destination.write(bytes, position, reserve)?;
-                (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
-            } else if let Ok(header) = BatchHeader::parse(bytes) {
-                skipped.entry(segment).or_insert(header.base_offset);
+                destination.write(bytes, position, &shared.reserve)?;
+            } else {
+                let Some(first) = BatchHeader::parse(bytes).ok().filter(|_| allowed == Writes::All) else {
+                    return Ok(());
+                };
+                if let btree_map::Entry::Vacant(new) = stranded.entry(segment) {
+                    new.insert(self.is_stranded(shared, segment, &first)?.then(Vec::new));
+                }
+                let Some(Some(runs)) = stranded.get_mut(&segment) else { return Ok(()) };
+                let run =
+                    StrandedRun::continued_at(runs, position, || destination.after_gap(first.base_offset))?;
+                run.append(bytes, &shared.reserve)?;
             }
+            (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
             Ok(())
         })?;
-        self.skipped = skipped;
-        let handles: Vec<_> = segments.values().flatten().map(|destination| &destination.file).collect();
+        let new = stranded.values().flatten().flatten().map(|run| &run.destination);
+        let handles: Vec<_> =
+            segments.values().flatten().chain(new).map(|destination| &destination.file).collect();
         sync_segments(&handles, JournalConfig::default().sync_threads_max)?;
         Ok(self.lost.as_ref().map_or(ReplayOutcome::Replayed { writes, bytes: written_bytes }, |lost| {
             ReplayOutcome::Salvaged { commit: lost.number }
         }))
+    }
+
+    /// Returns whether the entries from the batch `first` on become a new segment, since their own cannot take them.
+    fn is_stranded(
+        &self,
+        shared: &DirShared,
+        (number, base_offset): SegmentKey,
+        first: &BatchHeader,
+    ) -> Result<bool, StorageError> {
+        let (dir_name, topic_id) = &self.logs[&number];
+        let (dir, disk) = (dir_of(shared, dir_name), shared.context.files.disk());
+        match names::parse_topic_partition(dir_name) {
+            Some(partition) if read_topic_id(disk, &dir)? == Some(*topic_id) => {
+                stranded::is_stranded(shared, (&partition, &dir), base_offset, first)
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Passes the segment, the position and the bytes of each `bytes` entry to `each`, in order.
@@ -421,12 +396,11 @@ impl Survey {
     /// Returns the file of a segment, unless its log has a `void` or its directory belongs to another topic.
     fn find(
         &self,
-        dir: &Path,
-        files: &Arc<FileCache>,
+        shared: &DirShared,
         (number, base_offset): SegmentKey,
     ) -> Result<Option<Destination>, StorageError> {
         let Some((dir_name, topic_id)) = self.logs.get(&number) else { return Ok(None) };
-        let dir = dir.join(dir_name);
+        let (dir, files) = (dir_of(shared, dir_name), &shared.context.files);
         if read_topic_id(files.disk(), &dir)?
             .is_some_and(|found| !is_same_topic(found, *topic_id) && *topic_id != Uuid::ZERO)
         {
@@ -439,84 +413,24 @@ impl Survey {
                  may lack acknowledged records"
             );
         }
-        let file = files.handle(dir.join(names::offset_file(base_offset, names::LOG)));
-        let len = match file.get().and_then(|file| file.len()) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            len => Some(len.during("open", || file.path())?),
-        };
-        Ok(Some(Destination { file, len, restamped: None }))
+        Destination::open(files.handle(dir.join(names::offset_file(base_offset, names::LOG)))).map(Some)
     }
 }
 
-/// The `.log` file of a segment.
-struct Destination {
-    file: Arc<FileHandle>,
-    /// `None` if the segment has been deleted.
-    len: Option<u64>,
-    /// The last stored batch that differs from the journal's only in its leader epoch.
-    restamped: Option<BatchHeader>,
+/// Returns whether the broker has deleted a log itself. One in another log directory is then the copy that a move has
+/// made, whose segments differ. The crash may have come before the `void`.
+fn has_deleted_dir(entries: &[DirEntry], partition: &TopicPartition) -> bool {
+    entries.iter().any(|entry| {
+        names::number_of(&entry.name)
+            .is_some_and(|it| entry.name == names::suffixed_dir(partition, it, "-delete"))
+    })
 }
 
-impl Destination {
-    /// Returns the stored bytes from `position` on, at most `len`.
-    fn read(&self, position: u64, len: usize) -> Option<Vec<u8>> {
-        let mut stored = vec![0; self.len?.saturating_sub(position).min(len as u64) as usize];
-        self.file.get().and_then(|file| file.read_exact_at(&mut stored, position)).ok().map(|()| stored)
-    }
-
-    fn is_continued_by(&self, bytes: &[u8], position: u64) -> bool {
-        let stored = self.read(position, bytes.len());
-        stored.is_some_and(|stored| stored.iter().zip(bytes).all(|(old, new)| *old == 0 || old == new))
-    }
-
-    /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so
-    /// the file is a copy of another replica's, into which the entry would bring back truncated records.
-    ///
-    /// A single batch with the same checksum has a damaged epoch instead, which the entry repairs.
-    fn check_same_log(&mut self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
-        // The write repairs what cannot be read, or reports the error.
-        let Some(stored) = self.read(position, bytes.len()) else { return Ok(()) };
-        let header_at = |bytes: &[u8], at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
-        let mut at = 0;
-        while let Some(own) = header_at(bytes, at) {
-            if let Some(other) = header_at(&stored, at)
-                && other.base_offset == own.base_offset
-                && other.leader_epoch != own.leader_epoch
-                && let Some(first) = self.first_foreign(&own, other)
-            {
-                let reason = format!(
-                    "offset {} has leader epoch {}, and {} in the journal, so the partition's directory was replaced after \
-                     a crash; move it out of the log directory, run `ottla journal replay`, and move it back",
-                    first, other.leader_epoch, own.leader_epoch
-                );
-                return Err(StorageError::Foreign { path: self.file.path(), reason });
-            }
-            at += own.size_bytes();
-        }
-        Ok(())
-    }
-
-    /// Returns the offset from which the file is another replica's, if a stored batch of another epoch proves that.
-    fn first_foreign(&mut self, own: &BatchHeader, stored: BatchHeader) -> Option<Offset> {
-        let previous = self
-            .restamped
-            .replace(stored)
-            .filter(|it| it.next_offset() == stored.base_offset && it.leader_epoch == stored.leader_epoch);
-        previous.or((stored.crc != own.crc).then_some(stored)).map(|first| first.base_offset)
-    }
-
-    /// Writes even if the file seems to have the bytes, because the page cache can hold what the disk has lost.
-    fn write(&mut self, bytes: &[u8], position: u64, reserve: &Reserve) -> Result<(), StorageError> {
-        let write = || self.file.get()?.write_all_at(bytes, position);
-        let (mut written, mut failures) = (write(), 0);
-        while written.as_ref().is_err_and(is_out_of_space)
-            && reserve.release_for_write(Priority::Essential, failures)
-        {
-            (written, failures) = (write(), failures + 1);
-        }
-        self.len = self.len.max(Some(position + bytes.len() as u64));
-        written.during("replay the journal to", || self.file.path())
-    }
+/// Returns the directory of a partition, which an operator may have moved to another log directory.
+fn dir_of(shared: &DirShared, dir_name: &str) -> PathBuf {
+    let moved = names::parse_topic_partition(dir_name)
+        .and_then(|it| shared.listing.lock().moved_to.get(&it).cloned());
+    moved.as_ref().unwrap_or(&shared.path).join(dir_name)
 }
 
 fn read_header(

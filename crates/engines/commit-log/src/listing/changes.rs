@@ -21,6 +21,8 @@ pub(crate) enum Change {
     Gaps { start: Offset, end: Offset, size: u64 },
     /// A damaged journal had records up to this offset, or with [`Offset::MAX`] past the log end.
     Journal(Offset),
+    /// The segment at this offset has batches from the journal, because their own file is missing or too short.
+    Stranded(Offset),
 }
 
 /// The markers of an open log, oldest first.
@@ -41,6 +43,7 @@ impl Change {
             "start" => Self::Start(offset),
             "end" => Self::End(offset),
             "journal" => Self::Journal(offset),
+            "stranded" => Self::Stranded(offset),
             _ => {
                 let (end, size) = rest.split_once('.')?;
                 Self::Gaps { start: offset, end: Offset(end.parse().ok()?), size: size.parse().ok()? }
@@ -53,6 +56,7 @@ impl Change {
             Self::Start(offset) => (offset, "start".to_owned()),
             Self::End(offset) => (offset, "end".to_owned()),
             Self::Journal(offset) => (offset, "journal".to_owned()),
+            Self::Stranded(offset) => (offset, "stranded".to_owned()),
             Self::Gaps { start, end, size } => (start, format!("{end}.{size}")),
         };
         dir.join(offset_file(offset, &format!(".{rest}{UNLISTED}")))
@@ -63,7 +67,9 @@ impl Change {
     pub fn mark(self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         disk.open(&self.path(dir), OpenMode::Create).during("create", || self.path(dir))?;
         match self {
-            Self::End(_) | Self::Journal(_) => disk.sync_dir(dir).during("sync", || dir.to_owned()),
+            Self::End(_) | Self::Journal(_) | Self::Stranded(_) => {
+                disk.sync_dir(dir).during("sync", || dir.to_owned())
+            }
             Self::Start(_) | Self::Gaps { .. } => Ok(()),
         }
     }

@@ -47,6 +47,9 @@ impl Loader {
                 options.log_start = options.log_start.max(listed.log_start);
             }
         }
+        if comparison.is_exact && options.is_only_replica {
+            comparison.open_ends = comparison.stranded().collect();
+        }
         if !comparison.is_exact || !comparison.changes.is_empty() {
             self.gaps.raise_compacted_end(options.cleaner_offset);
         }
@@ -92,8 +95,10 @@ impl Loader {
         let is_missing = match first {
             // Other base offsets are those of another replica's directory.
             Some(first) => {
-                base_offset.max(self.options.log_start) < first
-                    && (listed.segment(first).is_some() || !self.options.clean && first >= listed.synced_end)
+                let is_own = listed.segment(first).is_some()
+                    || !self.options.clean && first >= listed.synced_end
+                    || self.comparison.stranded().any(|it| it == first);
+                base_offset.max(self.options.log_start) < first && is_own
             }
             None => self.options.is_only_replica,
         };
@@ -292,7 +297,7 @@ impl Log {
         scan.has_lost_files = is_proven || known.is_some();
         scan.finish()?;
         let proof = match () {
-            () if comparison.open_end == Some(end) => Proof::OpenEndedLoss,
+            () if comparison.open_ends.contains(&end) => Proof::OpenEndedLoss,
             () if is_proven && comparison.lost_start != Some(segment.base_offset) => Proof::Loss,
             () => known.map_or(Proof::None, |known| known.proof),
         };

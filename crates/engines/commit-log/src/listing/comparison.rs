@@ -18,8 +18,8 @@ pub(crate) struct Comparison {
     pub lost_end: Offset,
     /// The base offset of the empty segment that stands for missing first ones.
     pub lost_start: Option<Offset>,
-    /// The base offset of the empty segment after a lost end, if the log may have been longer still.
-    pub open_end: Option<Offset>,
+    /// The base offset of the segment after each gap whose file may have reached past the log's end.
+    pub open_ends: Vec<Offset>,
     /// The base offsets of the recovered segments at whose end a transaction is open.
     pub in_transaction: Vec<Offset>,
 }
@@ -32,6 +32,11 @@ impl Comparison {
             .filter_map(|it| if let Change::End(end) = it { Some(*end) } else { None })
             .min()
             .unwrap_or(Offset::MAX)
+    }
+
+    /// Returns the base offsets of the segments that replay has created.
+    pub fn stranded(&self) -> impl Iterator<Item = Offset> {
+        self.changes.iter().filter_map(|it| if let Change::Stranded(base) = it { Some(*base) } else { None })
     }
 
     /// Returns the entry of a segment that a cleaning or a repair has written, and that nothing has changed since.
@@ -56,7 +61,7 @@ impl Comparison {
             Change::Start(start) => next <= start,
             Change::End(end) => next == end,
             Change::Gaps { start, end, size } => (start, size) <= (base, bytes) && next <= end,
-            Change::Journal(_) => false,
+            Change::Journal(_) | Change::Stranded(_) => false,
         };
         self.is_exact && !is_listed && !self.changes.iter().any(explains)
     }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ottla_model::{Millis, Offset, TopicPartition, Uuid};
 
@@ -76,11 +77,13 @@ impl LogDir {
         Ok(Traces { stored, futures, listed, high_watermarks })
     }
 
-    /// Takes over the entry of a log that an operator has moved here from `source`, whose listing is exact.
+    /// Takes over the entry of a log that an operator has moved here from `source`, whose listing is exact. The
+    /// journal of `source` then writes to the log here. Neither directory may be loaded yet.
     pub fn adopt_entry(&self, source: &LogDir, partition: &TopicPartition) {
         let entry = source.shared.with_stored_checks(|file| file.logs.get(partition).cloned());
         self.shared.with_stored_checks(|file| file.logs.extend(entry.map(|it| (partition.clone(), it))));
-        self.shared.listing.lock().adopted.insert(partition.clone());
+        self.shared.listing.lock().adopted.insert(partition.clone(), Arc::downgrade(&source.shared));
+        source.shared.listing.lock().moved_to.insert(partition.clone(), self.path().to_owned());
     }
 
     /// Creates a directory without segments for a listed log, so that [`Self::load_all`] reports its offsets and does

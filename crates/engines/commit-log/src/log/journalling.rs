@@ -1,7 +1,7 @@
 //! A log's use of the journal: which writes go there, what a commit makes durable, and what must precede a truncation.
 //!
-//! Replay writes by position, and creates no file and no hole. An entry is therefore safe only if the name and the
-//! length of its segment are durable, and it is sufficient only if all bytes before it are.
+//! Replay writes by position, and takes a missing or empty file for damage. An entry is therefore safe only if the name
+//! and the length of its segment are durable, and it is sufficient only if all bytes before it are.
 
 use std::sync::{Arc, Weak};
 

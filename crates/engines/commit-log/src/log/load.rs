@@ -148,6 +148,9 @@ impl Loader {
             entries = self.list()?;
         }
         entries = self.finish_swaps(entries)?;
+        if self.set_aside_stranded_segments(&entries)? {
+            entries = self.list()?;
+        }
         self.check_log_start();
         if self.replace_missing_start(&entries)? | self.keep_lost_aborts(&entries)? {
             entries = self.list()?;
@@ -162,6 +165,7 @@ impl Loader {
                 .filter(|it| self.segments.iter().all(|segment| segment.base_offset != **it));
             self.options.synced_end = closed.copied().fold(self.options.synced_end, Offset::max);
         }
+        self.rejoin_stranded_segments()?;
         self.reopen_restored_end()?;
         self.set_aside_extra_segments()?;
         self.replace_uncleaned_copies()?;

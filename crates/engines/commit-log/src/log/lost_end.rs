@@ -46,8 +46,11 @@ impl Loader {
             let may_lack = *end < Offset::MAX || !self.options.trust.is_cache_kept;
             self.comparison.is_exact && self.options.is_only_replica && may_lack
         };
-        let changes = self.comparison.changes.iter();
-        changes.filter_map(|it| if let Change::Journal(end) = it { Some(*end) } else { None }).filter(counts)
+        let end_of = |change: &Change| match change {
+            Change::Journal(end) | Change::Stranded(end) => Some(*end),
+            _ => None,
+        };
+        self.comparison.changes.iter().filter_map(end_of).filter(counts)
     }
 
     /// Returns the offset below which a flaw in the segment `at` is damage, and no write that a crash has torn.
@@ -69,8 +72,8 @@ impl Loader {
     /// Removes the empty segments around an open-ended loss, as far as an operator has restored files in their place.
     pub(super) fn reopen_restored_end(&mut self) -> Result<(), StorageError> {
         let Some(listed) = &self.listed else { return Ok(()) };
-        let lost =
-            listed.damage.iter().find(|it| it.proof == Proof::OpenEndedLoss).map(|it| it.offsets.clone());
+        let open_ended = listed.damage.iter().filter(|it| it.proof == Proof::OpenEndedLoss);
+        let lost = open_ended.map(|it| it.offsets.clone()).find(|it| !listed.is_stranded(it.end));
         let last = self.segments.iter().rfind(|it| it.size_bytes() > 0);
         let Some((lost, last)) = lost.zip(last) else { return Ok(()) };
         let is_passed = last.next_offset().is_ok_and(|end| end > lost.end);
@@ -79,7 +82,8 @@ impl Loader {
         if !is_passed && !is_invented {
             return Ok(());
         }
-        (self.options.clean, self.options.recovery_point) = (false, lost.start);
+        self.options.clean = false;
+        self.options.recovery_point = self.options.recovery_point.min(lost.start);
         self.remove_snapshots(|offset| offset > lost.start)?;
         self.comparison.is_exact &= !is_invented;
         self.listed.take_if(|_| is_passed && is_invented);
@@ -145,7 +149,8 @@ impl Loader {
                     self.options.now,
                 )?));
                 self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
-                self.comparison.open_end = self.has_kept_acknowledged().then_some(known_end);
+                let open_end = self.has_kept_acknowledged().then_some(known_end);
+                self.comparison.open_ends.extend(open_end);
                 self.comparison.reached = known_end;
                 return Ok(known_end);
             }

@@ -12,6 +12,7 @@
 //! | Any other checkpoint | The same as above | Never as the proof of a loss |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 
 use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition};
 
@@ -20,6 +21,7 @@ use crate::checkpoint::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
 };
+use crate::dir_shared::DirShared;
 use crate::disk::DirEntry;
 use crate::error::{StorageError, unless_disk_full};
 use crate::integrity::damage::DamageKind;
@@ -93,6 +95,8 @@ impl LogDir {
         if is_changed {
             self.checkpoint_checks()?;
         }
+        let adopted = std::mem::take(&mut dir.listing.lock().adopted);
+        let is_other_journal_damaged = replay_journals_of(adopted.values())?;
         let needs_journal = is_exact && !is_cache_kept && !was_closed;
         let replayed =
             self.replay_journal(if needs_journal { OnDamage::FailWithoutMarkToo } else { OnDamage::Fail })?;
@@ -132,11 +136,12 @@ impl LogDir {
         *dir.log_starts.lock() = log_starts.clone();
         *dir.high_watermarks.lock() = high_watermarks.clone();
         let trust = Trust { is_exact, is_cache_kept, log_start, high_watermark };
-        let is_journal_damaged = matches!(replayed, ReplayOutcome::Salvaged { .. });
+        let is_journal_damaged =
+            is_other_journal_damaged || matches!(replayed, ReplayOutcome::Salvaged { .. });
         Ok(Evidence {
             clean_marker,
             listed,
-            adopted: std::mem::take(&mut dir.listing.lock().adopted),
+            adopted: adopted.into_keys().collect(),
             recovery_points,
             log_starts,
             high_watermarks,
@@ -162,4 +167,16 @@ impl LogDir {
         }
         Ok((offsets, checksum))
     }
+}
+
+/// Replays the journals of the directories from which logs have been moved, unless they are loaded. Returns whether one
+/// had a damaged commit.
+fn replay_journals_of<'a>(sources: impl Iterator<Item = &'a Weak<DirShared>>) -> Result<bool, StorageError> {
+    let mut is_damaged = false;
+    for source in sources.filter_map(Weak::upgrade).map(|shared| LogDir { shared }) {
+        if source.has_open_journal() {
+            is_damaged |= matches!(source.replay_journal(OnDamage::Fail)?, ReplayOutcome::Salvaged { .. });
+        }
+    }
+    Ok(is_damaged)
 }

@@ -3,6 +3,7 @@
 mod crashes;
 mod damage;
 mod replaced_files;
+mod stranded;
 mod workload;
 
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file};

@@ -96,22 +96,10 @@ fn discarded_journal_leaves_a_note_if_all_its_files_are_missing() {
 }
 
 #[test]
-fn journal_is_kept_and_its_end_is_marked_if_the_last_segment_is_missing() {
-    let disk = crashed();
-    write(&disk, "00000000000000000000.index", &[]);
-    disk.remove_file(&path_of("00000000000000000000.log")).unwrap();
-    let dir = open_dir(disk.clone(), DIR);
-    dir.replay_journal(OnDamage::Fail).unwrap();
-    let marker = format!("{:020}.journal.unlisted", log_end(&crashed()));
-    assert!(file_names(&disk).contains(&marker), "{:?}", file_names(&disk));
-    assert_eq!(dir.kept_files().len(), 2);
-}
-
-#[test]
-fn journal_is_kept_if_the_high_watermark_proves_that_the_last_segment_was_longer() {
+fn entries_begin_a_new_segment_unless_the_crash_can_have_shortened_their_own() {
     const SEGMENT: &str = "00000000000000000000.log";
-    for (kept_bytes, is_checkpointed) in
-        [(None, true), (Some(0), true), (Some(2000), true), (Some(2000), false)]
+    for (kept_bytes, is_checkpointed, is_damage) in
+        [(None, false, true), (Some(0), false, true), (Some(2000), true, true), (Some(2000), false, false)]
     {
         let mut workload = Workload::after(&[Large(0), Sync(0)]);
         if is_checkpointed {
@@ -125,12 +113,10 @@ fn journal_is_kept_if_the_high_watermark_proves_that_the_last_segment_was_longer
         kept_bytes.into_iter().for_each(|len| write(&disk, SEGMENT, &content[..len]));
         let dir = open_dir(disk.clone(), DIR);
         dir.replay_journal(OnDamage::Fail).unwrap();
-        let is_marked = file_names(&disk).contains(&format!("{:020}.journal.unlisted", 10));
-        assert_eq!(
-            (is_marked, !dir.kept_files().is_empty()),
-            (is_checkpointed, is_checkpointed),
-            "{kept_bytes:?}"
-        );
+        let has = |suffix| file_names(&disk).contains(&format!("{:020}{suffix}", 9));
+        assert_eq!((has(".log"), has(".stranded.unlisted")), (is_damage, is_damage), "{kept_bytes:?}");
+        let stored = read_file(&disk, &path_of(SEGMENT)).ok();
+        assert_eq!(stored.as_deref(), kept_bytes.map(|len| &content[..len]), "replay leaves no hole");
     }
 }
 
@@ -215,15 +201,13 @@ fn files_without_the_mark_are_removed_unread_and_rewriting_the_properties_keeps_
 }
 
 #[test]
-fn replay_skips_another_topic_and_creates_no_file_or_hole() {
+fn replay_skips_another_topic_and_creates_no_directory() {
     const SEGMENT: &str = "00000000000000000000.log";
-    let changes: [fn(&SimDisk); 4] = [
+    let changes: [fn(&SimDisk); 2] = [
         |disk| {
             let other = checkpoint::format_partition_metadata(Uuid::from_u128(0xffff << 80));
             write(disk, names::PARTITION_METADATA, other.as_bytes());
         },
-        |disk| write(disk, SEGMENT, b""),
-        |disk| disk.remove_file(&path_of(SEGMENT)).unwrap(),
         |disk| disk.remove_dir(Path::new("/data/t-0")).unwrap(),
     ];
     for change in changes {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_commit_log::disk::{CrashImage, read_file};
 use ottla_commit_log::{
     AppendError, CleanerLimits, Disk, Disposition, Journal, JournalConfig, Log, LogConfig, LogDir,
-    MetaProperties, Outbox, SimDisk, StorageError, SyncKind, names,
+    MetaProperties, Outbox, Run, SimDisk, StorageError, SyncKind, names,
 };
 use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::{Batch, BatchBuilder, ValidBatch};
@@ -96,8 +96,17 @@ fn next_salt() -> u64 {
 impl Workload {
     /// Returns two empty logs, whose journal has not opened yet.
     pub fn new() -> Self {
+        Self::in_run(None)
+    }
+
+    /// As [`Self::new`]. With a `run`, the listing is exact.
+    pub fn in_run(run: Option<Run>) -> Self {
         let disk = SimDisk::new();
         let dir = open_dir(disk.clone(), DIR);
+        if let Some(run) = run {
+            dir.begin_run(run);
+            load_dir(&dir, &settings());
+        }
         let meta =
             MetaProperties { cluster_id: "c".into(), node_id: NodeId(1), directory_id: Some(DIRECTORY_ID) };
         dir.write_meta_properties(&meta).unwrap();
