@@ -406,7 +406,7 @@ impl Log {
     }
 
     fn snapshot_file(&self, offset: Offset) -> (PathBuf, Bytes) {
-        let bytes = encode_snapshot(&self.producers.to_snapshot());
+        let bytes = encode_snapshot(&self.producers.to_snapshot(self.retry_window_start()));
         (self.path.join(offset_file(offset, names::SNAPSHOT)), bytes.into())
     }
 

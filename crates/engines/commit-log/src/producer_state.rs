@@ -1,7 +1,7 @@
 //! Idempotent and transactional producers of one log: sequences, duplicates, open transactions, the last stable offset.
 //!
-//! Owns what a `.snapshot` file holds plus what is only in memory (older batches for duplicates, transactions not yet
-//! replicated, verification). Must not know files or segments. Fed with batch headers and end-of-transaction markers
+//! Owns what a `.snapshot` file holds plus what is only in memory (transactions not yet replicated,
+//! verification). Must not know files or segments. Fed with batch headers and end-of-transaction markers
 //! in log order; the same batches give the same state on every replica.
 
 mod snapshot;
@@ -85,7 +85,7 @@ pub struct ProducerState {
     batches: [BatchMetadata; BATCHES_REMEMBERED],
     /// How many of `batches` are in use.
     batch_count: u8,
-    /// Whether the log may hold earlier batches that belong in `batches`, because a snapshot stores only the last.
+    /// Whether the log may hold earlier batches that belong in `batches`, because a snapshot may lack them.
     is_partial: bool,
 }
 
@@ -217,22 +217,8 @@ impl ProducerStates {
     /// From a snapshot; producers idle for longer than `expiration_ms` are left out.
     pub fn from_snapshot(entries: &[SnapshotEntry], now: Millis, expiration_ms: i64) -> Self {
         let mut states = Self::default();
-        for entry in entries {
-            let mut state = ProducerState::new(ProducerId(entry.producer_id));
-            state.epoch = ProducerEpoch(entry.epoch);
-            if entry.last_offset >= 0 {
-                state.push(BatchMetadata {
-                    last_sequence: entry.last_sequence,
-                    last_offset: entry.last_offset,
-                    offset_delta: entry.offset_delta,
-                    timestamp: entry.timestamp,
-                });
-                state.is_partial = true;
-            }
-            state.coordinator_epoch = entry.coordinator_epoch;
-            state.last_timestamp = Millis(entry.timestamp);
-            state.current_txn_first_offset =
-                (entry.current_txn_first_offset >= 0).then_some(Offset(entry.current_txn_first_offset));
+        for own in entries.chunk_by(|a, b| a.producer_id == b.producer_id) {
+            let state = ProducerState::from_entries(own);
             if is_expired(&state, now, expiration_ms) {
                 continue;
             }
@@ -244,11 +230,12 @@ impl ProducerStates {
         states
     }
 
-    /// What a snapshot holds, by producer id (Kafka: in no particular order).
-    pub fn to_snapshot(&self) -> Vec<SnapshotEntry> {
-        let mut entries: Vec<_> = self.producers.values().map(SnapshotEntry::from).collect();
-        entries.sort_unstable_by_key(|entry| entry.producer_id);
-        entries
+    /// What a snapshot holds, by producer id (Kafka: in no particular order). Besides each producer's last batch, it
+    /// has the remembered ones from `window_start` on.
+    pub fn to_snapshot(&self, window_start: Offset) -> Vec<SnapshotEntry> {
+        let mut states: Vec<_> = self.producers.values().collect();
+        states.sort_unstable_by_key(|state| state.producer_id);
+        states.into_iter().flat_map(|state| state.to_entries(window_start)).collect()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -186,8 +186,12 @@ impl Log {
         if let Some(next) = next {
             next.set_staleness(Staleness::LacksMarker);
             let path = self.path.join(offset_file(next.base_offset, names::SNAPSHOT));
-            write_file_atomically(files.disk(), &path, &encode_snapshot(&producers.to_snapshot()))
-                .during("write", || path)?;
+            write_file_atomically(
+                files.disk(),
+                &path,
+                &encode_snapshot(&producers.to_snapshot(self.retry_window_start())),
+            )
+            .during("write", || path)?;
             self.snapshots
                 .insert(self.snapshots.partition_point(|it| *it < next.base_offset), next.base_offset);
         } else {

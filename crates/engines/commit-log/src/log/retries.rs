@@ -1,8 +1,8 @@
 //! Recognises the retries of idempotent producers after producer state was loaded from a snapshot.
 //!
-//! A producer can have five batches in the log that it has no response for, but a snapshot stores only the last one.
-//! The other four are read from the log when a retry needs them, so loading a log costs nothing extra and it does not
-//! matter which broker wrote the snapshot.
+//! A producer can have five batches in the log that it has no response for. A snapshot stores the last one, and the
+//! others while they are in the retry window. Any that it lacks are read from the log when a retry needs them, so it
+//! does not matter which broker wrote the snapshot.
 //!
 //! Apache Kafka knows only the batches that it replays after the newest snapshot. A clean shutdown therefore hides the
 //! snapshots after the first batch that may be retried, under the suffix `.deleted`. Apache Kafka removes those files

@@ -26,6 +26,7 @@ pub(crate) struct SnapshotSource {
     segments: Vec<Arc<Segment>>,
     now: Millis,
     expiration_ms: i64,
+    retry_window_start: Offset,
 }
 
 impl SnapshotSource {
@@ -38,6 +39,7 @@ impl SnapshotSource {
             segments: log.segments[..=holder(&log.segments, offset)].to_vec(),
             now,
             expiration_ms: log.config.producer_id_expiration_ms,
+            retry_window_start: log.retry_window_start(),
         }
     }
 
@@ -65,7 +67,7 @@ impl SnapshotSource {
             skipped.segment.log.mark_suspect();
             return Err(skipped.segment.damage_error(&skipped.damage));
         }
-        Ok(encode_snapshot(&replayed.producers.to_snapshot()).into())
+        Ok(encode_snapshot(&replayed.producers.to_snapshot(self.retry_window_start)).into())
     }
 
     /// As [`Self::read`], but returns the producers.

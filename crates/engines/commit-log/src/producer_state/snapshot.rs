@@ -4,15 +4,19 @@
 //! 0  i16 version = 1
 //! 2  u32 crc-32c of 6..end
 //! 6  i32 count
-//! then per producer (46 bytes)
+//! then per entry (46 bytes)
 //!  0 i64 producer id          14 i64 last offset (-1)     34 i32 coordinator epoch (-1)
 //!  8 i16 producer epoch       22 i32 offset delta         38 i64 first offset of the open transaction (-1)
 //! 10 i32 last sequence (-1)   26 i64 timestamp
 //! ```
 //!
-//! The entries are in any order. The offset delta is that of the last batch, and the timestamp that of the last batch
+//! The producers are in any order. The offset delta is that of the last batch, and the timestamp that of the last batch
 //! or marker. A marker with a higher epoch than the entry's clears the batch fields; with transaction version 2, every
 //! transaction ends with such a marker.
+//!
+//! Apache Kafka writes one entry for each producer. Ottla puts one for each earlier batch that may be retried directly
+//! before it, oldest first. Apache Kafka and Ottla up to 0.5 drop each expired entry, and keep a producer's last one.
+//! So an earlier entry has no later timestamp than the last, and no open transaction.
 //!
 //! A snapshot is written when a segment rolls, when a log closes, and at a new recovery point. Apache Kafka also writes
 //! one at the log end after a recovery. A log that has ever been written to always gets one when it closes, because
@@ -22,17 +26,18 @@
 //! newest, and the newest before the batches that may be retried. It loads the newest valid one that is not past the
 //! log end.
 
+use ottla_model::{Millis, Offset, ProducerEpoch, ProducerId};
 use ottla_record::crc::crc32c;
 use thiserror::Error;
 
-use super::ProducerState;
+use super::{BatchMetadata, ProducerState};
 
 const VERSION: i16 = 1;
 const HEAD_BYTES: usize = 10;
 const ENTRY_BYTES: usize = 46;
 const CRC_START: usize = 6;
 
-/// One producer in a snapshot, field by field.
+/// One entry of a snapshot, field by field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotEntry {
     pub producer_id: i64,
@@ -45,19 +50,47 @@ pub struct SnapshotEntry {
     pub current_txn_first_offset: i64,
 }
 
-impl From<&ProducerState> for SnapshotEntry {
-    fn from(state: &ProducerState) -> Self {
-        let last = state.last_batch();
-        Self {
-            producer_id: state.producer_id.0,
-            epoch: state.epoch.0,
-            last_sequence: last.map_or(-1, |batch| batch.last_sequence),
-            last_offset: last.map_or(-1, |batch| batch.last_offset),
-            offset_delta: last.map_or(0, |batch| batch.offset_delta),
-            timestamp: state.last_timestamp.0,
-            coordinator_epoch: state.coordinator_epoch,
-            current_txn_first_offset: state.current_txn_first_offset.map_or(-1, |offset| offset.0),
+impl ProducerState {
+    /// Builds the state from the consecutive entries of one producer, of which there is at least one.
+    pub(super) fn from_entries(entries: &[SnapshotEntry]) -> Self {
+        let last = entries[entries.len() - 1];
+        let mut state = Self::new(ProducerId(last.producer_id));
+        state.epoch = ProducerEpoch(last.epoch);
+        for entry in entries.iter().filter(|entry| entry.epoch == last.epoch && entry.last_offset >= 0) {
+            let SnapshotEntry { last_sequence, last_offset, offset_delta, timestamp, .. } = *entry;
+            state.push(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });
+            state.is_partial = true;
         }
+        state.coordinator_epoch = last.coordinator_epoch;
+        state.last_timestamp = Millis(last.timestamp);
+        state.current_txn_first_offset =
+            (last.current_txn_first_offset >= 0).then_some(Offset(last.current_txn_first_offset));
+        state
+    }
+
+    /// Returns an entry for each earlier batch from `window_start` on, and then the one that Apache Kafka would write.
+    pub(super) fn to_entries(&self, window_start: Offset) -> impl Iterator<Item = SnapshotEntry> {
+        let batch = self.last_batch();
+        let last = SnapshotEntry {
+            producer_id: self.producer_id.0,
+            epoch: self.epoch.0,
+            last_sequence: batch.map_or(-1, |batch| batch.last_sequence),
+            last_offset: batch.map_or(-1, |batch| batch.last_offset),
+            offset_delta: batch.map_or(0, |batch| batch.offset_delta),
+            timestamp: self.last_timestamp.0,
+            coordinator_epoch: self.coordinator_epoch,
+            current_txn_first_offset: self.current_txn_first_offset.map_or(-1, |offset| offset.0),
+        };
+        let earlier = self.batches().split_last().map_or(&[][..], |(_, earlier)| earlier);
+        let entry = move |batch: &BatchMetadata| SnapshotEntry {
+            last_sequence: batch.last_sequence,
+            last_offset: batch.last_offset,
+            offset_delta: batch.offset_delta,
+            timestamp: batch.timestamp.min(last.timestamp),
+            current_txn_first_offset: -1,
+            ..last
+        };
+        earlier.iter().filter(move |batch| batch.last_offset >= window_start.0).map(entry).chain([last])
     }
 }
 

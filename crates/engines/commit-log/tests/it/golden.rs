@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ottla_commit_log::checkpoint::{self, MetaProperties};
+use ottla_commit_log::producer_state::{decode_snapshot, encode_snapshot};
 use ottla_commit_log::{Log, LogConfig, LogDir, RealDisk, SyncKind};
 use ottla_model::{BrokerEpoch, Millis, Monotonic, NodeId, Offset, ProducerId, TopicPartition};
 use ottla_record::Batch;
@@ -234,8 +235,18 @@ fn the_same_batches_written_again_give_the_same_files() {
         if path.contains("seg-0") {
             expected.remove("00000000000000000020.snapshot"); // Of batches that are gone.
         }
-        assert_same_files(path, &expected, &files(again.path()));
+        let mut found = files(again.path());
+        let snapshots = found.iter_mut().filter(|(name, _)| name.ends_with(".snapshot"));
+        snapshots.for_each(|(_, content)| *content = without_earlier_batches(content));
+        assert_same_files(path, &expected, &found);
     }
+}
+
+/// Returns a snapshot with only the last entry of each producer, which is the one that Apache Kafka writes and loads.
+fn without_earlier_batches(snapshot: &[u8]) -> Vec<u8> {
+    let entries = decode_snapshot(snapshot).unwrap();
+    let by_producer = entries.chunk_by(|a, b| a.producer_id == b.producer_id);
+    encode_snapshot(&Vec::from_iter(by_producer.map(|own| own[own.len() - 1])))
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod overtaken_syncs;
 mod replaced_files;
 mod retries;
 mod second_crash;
+mod snapshot_batches;
 mod support;
 mod tiering;
 mod time_limits;

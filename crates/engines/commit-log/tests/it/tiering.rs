@@ -71,7 +71,10 @@ fn transaction_that_began_in_the_tier_keeps_its_first_offset_although_a_snapshot
     retain(&mut log, 10);
     assert_eq!(starts(&log), (0, 10));
     let producers = decode_snapshot(&log.local_start(NOW).unwrap().producer_snapshot).unwrap();
-    assert_eq!(producers.iter().map(|it| it.current_txn_first_offset).collect::<Vec<_>>(), [0]);
+    assert_eq!(
+        producers.iter().map(|it| it.current_txn_first_offset).collect::<Vec<_>>(),
+        [-1, -1, -1, -1, 0]
+    );
 }
 
 /// KAFKA-15351
