@@ -32,6 +32,8 @@ pub struct Staged {
     pub log_append_time: Millis,
     /// Whether the batch is already in the log because an idempotent producer retried it. Nothing was added.
     pub duplicate: bool,
+    /// Whether the batch is the marker that aborts a transaction.
+    pub is_abort: bool,
 }
 
 /// The result of one write.
@@ -74,6 +76,7 @@ impl Log {
                 last_offset: Offset(duplicate.last_offset),
                 log_append_time: Millis(duplicate.timestamp),
                 duplicate: true,
+                is_abort: false,
             });
         }
         if self.may_lack_batches && matches!(origin, AppendOrigin::Client { .. }) {
@@ -89,6 +92,7 @@ impl Log {
                 TimestampType::CreateTime => Millis::NONE,
             },
             duplicate: false,
+            is_abort: marker.is_some_and(|marker| marker.aborted),
         };
         self.push(stamped, marker, now)?;
         Ok(staged)
@@ -138,6 +142,7 @@ impl Log {
             last_offset: header.last_offset(),
             log_append_time: Millis::NONE,
             duplicate: false,
+            is_abort: marker.is_some_and(|marker| marker.aborted),
         })
     }
 

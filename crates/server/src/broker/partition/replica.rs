@@ -101,6 +101,8 @@ impl ReplicaContext {
 pub struct Written {
     last_offset: Offset,
     acks: Acks,
+    /// Whether it must be durable first. Otherwise it can only wait behind an append that must.
+    needs_sync: bool,
     deadline: Monotonic,
     appended: Appended,
     completion: Completion,
@@ -548,7 +550,7 @@ impl Partition {
         let log_start_offset = self.log.log_start_offset();
         let mut staged = std::mem::take(&mut self.staged);
         for (staged, acks, deadline, completion) in staged.drain(..) {
-            let Staged { base_offset, last_offset, log_append_time, .. } = staged;
+            let Staged { base_offset, last_offset, log_append_time, is_abort, .. } = staged;
             if !is_online || last_offset >= log_end {
                 let message = is_online.then(|| DISK_FULL.into());
                 completion
@@ -556,13 +558,15 @@ impl Partition {
                 continue;
             }
             let appended = Appended { base_offset, log_append_time, log_start_offset };
-            let append = Written { last_offset, acks, deadline, appended, completion };
+            // No coordinator repeats an acknowledged marker. If a power failure took an abort marker, the producer's
+            // next commit would make the aborted records visible.
+            let needs_sync = self.durability == Durability::Fsync || flush || is_abort;
+            let append = Written { last_offset, acks, needs_sync, deadline, appended, completion };
             // A coordinator's appends must complete in the order in which it wrote them.
             let is_behind =
                 !self.unsynced.is_empty() && matches!(append.completion, Completion::Coordinator { .. });
-            let waits = (self.durability == Durability::Fsync || flush || is_behind)
-                && acks != Acks::None
-                && last_offset >= self.log.durable_offset();
+            let waits =
+                (needs_sync || is_behind) && acks != Acks::None && last_offset >= self.log.durable_offset();
             if waits {
                 self.unsynced.push_back(append);
             } else {
@@ -648,7 +652,7 @@ impl Partition {
             }
         }
         while let Some(first) = self.unsynced.front() {
-            if failed.is_none() && first.last_offset >= synced {
+            if failed.is_none() && first.needs_sync && first.last_offset >= synced {
                 break;
             }
             let Some(written) = self.unsynced.pop_front() else { break };

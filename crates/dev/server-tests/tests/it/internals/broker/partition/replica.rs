@@ -7,14 +7,16 @@ use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
     AppendOrigin, Disk, Disposition, FileCache, Log, LogConfig, LogContext, LogDir, OpenMode, ReadLimit,
-    SimDisk, TailBudget, Tiering,
+    SimDisk, SyncKind, TailBudget, Tiering,
 };
 use ottla_metadata::configs::ownership::given_up_name;
 use ottla_metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, Provenance};
 use ottla_model::{
-    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, PartitionEpoch, TopicPartition, Uuid,
+    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, PartitionEpoch, ProducerEpoch, ProducerId,
+    TopicPartition, Uuid,
 };
 use ottla_protocol::records::metadata::ConfigRecord;
+use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::validate::{ProduceRules, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch, validate};
 use ottla_replication::{AlterIsr, EpochEnd, Registration};
@@ -408,4 +410,63 @@ async fn read_is_cut_at_the_end_of_any_segment_but_the_last() {
         handle.read(Offset(offset), ReadLimit::LogEnd, 1 << 20, &mut budget).unwrap();
         assert_eq!((budget.found_bytes, budget.is_cut), (built().len(), is_cut));
     }
+}
+
+/// Stages a marker of producer 1, and passes the log end that a power failure would leave at its acknowledgement.
+fn append_marker(
+    partition: &mut Partition,
+    disk: &SimDisk,
+    result: TransactionResult,
+) -> oneshot::Receiver<Offset> {
+    let marker =
+        EndTxnMarker { result, coordinator_epoch: 0 }.to_batch(ProducerId(1), ProducerEpoch(0), Millis(1));
+    let (batch, disk) = (ValidBatch::trusted(Batch::parse(&marker).unwrap()), disk.clone());
+    let (sender, receiver) = oneshot::channel();
+    let on_complete = Box::new(move |outcome: AppendOutcome| {
+        assert_eq!(outcome.error, ErrorCode::None);
+        sender.send(end_after_power_loss(&disk)).unwrap();
+    });
+    let origin = AppendOrigin::Marker { bumped_epoch: false };
+    let completion = Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, on_complete };
+    partition.stage(StagedAppend { batch, acks: Acks::All, deadline: Monotonic::MAX, completion }, Millis(1));
+    partition.write_staged(Monotonic(1));
+    receiver
+}
+
+/// The coordinator does not repeat an acknowledged marker, so the producer's next commit would take its place.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_abort_marker_waits_for_a_sync_without_fsync() {
+    for (result, durable_end) in [(TransactionResult::Commit, 0), (TransactionResult::Abort, 1)] {
+        let disk = SimDisk::new();
+        let (shard, slot) = durable_partition(&disk).await;
+        let acknowledged = shard.run(move |state| {
+            let partition = state.partition(slot).unwrap();
+            partition.durability = Durability::PageCache;
+            partition.apply(&registration(NodeId(1)), Monotonic(1));
+            append_marker(partition, &disk, result)
+        });
+        assert_eq!(receive_with_timeout(acknowledged.await).await, Offset(durable_end));
+    }
+}
+
+/// Otherwise one abort would make a busy coordinator wait for syncs from then on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn append_behind_an_abort_marker_waits_for_that_marker_but_for_no_sync_of_its_own() {
+    let disk = SimDisk::new();
+    let (shard, slot) = durable_partition(&disk).await;
+    shard
+        .run(move |state| {
+            let partition = state.partition(slot).unwrap();
+            partition.durability = Durability::PageCache;
+            partition.apply(&registration(NodeId(1)), Monotonic(1));
+            let mut abort = append_marker(partition, &disk, TransactionResult::Abort);
+            let job = partition.log.sync_job(SyncKind::Commit).unwrap();
+            let outcome = job.run();
+            let mut commit = append_marker(partition, &disk, TransactionResult::Commit);
+            assert!(abort.try_recv().is_err() && commit.try_recv().is_err());
+            let result = partition.log.complete_sync(outcome);
+            partition.synced(result, Monotonic(1));
+            assert_eq!((abort.try_recv(), commit.try_recv()), (Ok(Offset(1)), Ok(Offset(1))));
+        })
+        .await;
 }
