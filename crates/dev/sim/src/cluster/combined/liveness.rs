@@ -22,7 +22,6 @@ impl Run<'_, Combined> {
     pub(super) fn check_majority(&mut self) -> Result<(), String> {
         let away = self.choose_minority();
         let mut random = self.shared.lock().plan.stream(Part::Minority);
-        let mut has_silent_host = false;
         for &id in &away {
             let way = random.pick(&["down", "deaf", "mute"]);
             self.world.note(format!("host {id} stays {way}"));
