@@ -27,6 +27,7 @@ use ottla_replication::{
 };
 use ottla_runtime::clock;
 use ottla_runtime::log_limit::explained;
+use ottla_tier::METADATA_TOPIC;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -272,7 +273,9 @@ impl Partition {
     pub fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.handle.durable.store(durability == Durability::Fsync, Ordering::Relaxed);
-        let committer = self.sync.committer.as_ref().filter(|_| durability == Durability::Fsync);
+        // Apache Kafka rejects a crashed directory that has a journal, so tiering alone must not open one.
+        let uses_journal = durability == Durability::Fsync && *self.handle.name.topic != *METADATA_TOPIC;
+        let committer = self.sync.committer.as_ref().filter(|_| uses_journal);
         match committer {
             Some(committer) => {
                 self.log.use_journal(committer.outbox_of(&self.handle.shard), self.handle.slot.0)
