@@ -25,12 +25,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::queries::{Fetched, Leader};
+use super::queries::{Fetched, Leader, in_epoch};
 use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{Partitions, ReadBudget};
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::Destination;
+use crate::metadata::MetadataHandle;
 
 const READ_BYTES: usize = 1 << 20;
 /// The time between attempts to create the topic.
@@ -52,6 +53,7 @@ pub struct MetadataTopic {
     partitions: Arc<Partitions>,
     peers: Arc<PeerClient>,
     auto_topics: AutoTopics,
+    images: MetadataHandle,
     state: Mutex<State>,
 }
 
@@ -99,8 +101,9 @@ impl MetadataTopic {
         partitions: Arc<Partitions>,
         peers: Arc<PeerClient>,
         auto_topics: AutoTopics,
+        images: MetadataHandle,
     ) -> Self {
-        Self { broker, partitions, peers, auto_topics, state: Mutex::default() }
+        Self { broker, partitions, peers, auto_topics, images, state: Mutex::default() }
     }
 
     /// Returns the topic, if it exists.
@@ -207,8 +210,10 @@ impl MetadataTopic {
         let written = async {
             Destination::new(&topic, index)?.produce(&self.peers, &self.partitions, batch.build()).await
         };
-        let offset =
-            written.await.map_err(|error| MetadataError::Failed { action: "write", index, error })?;
+        let written = in_epoch(&self.images, leadership(&topic, index), written).await;
+        let offset = written
+            .unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+            .map_err(|error| MetadataError::Failed { action: "write", index, error })?;
         self.read(&topic, index, None, offset + count).await
     }
 
@@ -244,21 +249,40 @@ impl MetadataTopic {
             (_, None) if has_end => Ok(()),
             _ => {
                 let began = Instant::now();
-                let result = self.read_to_end(topic, index, &mut cursor.progress, end).await;
+                let result = self.read_from_leader(topic, index, &mut cursor.progress, end).await;
                 cursor.last_read.insert((began, result)).1
             }
         };
         result.map_err(|error| MetadataError::Failed { action: "read", index, error })
     }
 
-    async fn read_to_end(
+    /// Reads from the current leader, which may be another than that in `topic`, and then from each successor.
+    async fn read_from_leader(
         &self,
         topic: &TopicImage,
         index: i32,
         known: &mut Option<Progress>,
+        end: Offset,
+    ) -> Result<(), ErrorCode> {
+        loop {
+            let current = self.topic().filter(|it| shape(it) == shape(topic));
+            let current = current.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let source = Destination::new(&current, index)?;
+            let read = self.read_to_end((&current, source), known, end);
+            if let Some(result) = in_epoch(&self.images, leadership(&current, index), read).await {
+                return result;
+            }
+        }
+    }
+
+    /// It can be cancelled, because `known` and the catalog advance together.
+    async fn read_to_end(
+        &self,
+        (topic, source): (&TopicImage, Destination),
+        known: &mut Option<Progress>,
         mut end: Offset,
     ) -> Result<(), ErrorCode> {
-        let (source, epoch) = (Destination::new(topic, index)?, leader_epoch(topic, index));
+        let (index, epoch) = (source.index, leader_epoch(topic, source.index));
         if known.as_ref().is_none_or(|it| it.loading.is_some() || it.epoch != epoch) {
             // Unlike a fetch, this fails while a new leader's high watermark may be too low.
             let latest = self.list_offset(&source, LATEST).await?;
@@ -447,6 +471,10 @@ fn unfinished_ids(catalog: &Catalog) -> Vec<Uuid> {
 
 fn shape(topic: &TopicImage) -> (Uuid, usize) {
     (topic.id, topic.partitions.len())
+}
+
+fn leadership(topic: &TopicImage, index: i32) -> (PartitionId, LeaderEpoch) {
+    (PartitionId { topic_id: topic.id, index }, leader_epoch(topic, index))
 }
 
 fn leader_epoch(topic: &TopicImage, index: i32) -> LeaderEpoch {

@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use bytes::Bytes;
+use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest};
@@ -11,15 +12,41 @@ use ottla_protocol::api::offset_for_leader_epoch::{
 };
 use ottla_protocol::{Records, Request};
 use ottla_runtime::log_limit::unknown_error;
+use ottla_tier::PartitionId;
 
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::{Destination, checked};
+use crate::metadata::MetadataHandle;
 
 /// Committed batches, and the offsets of their log.
 pub struct Fetched {
     pub records: Bytes,
     pub log_start: Offset,
     pub high_watermark: Offset,
+}
+
+/// Runs `work`, which waits for the leader of a partition in `epoch`. Returns `None` as soon as that epoch has ended,
+/// because a replaced leader may never respond.
+pub async fn in_epoch<T>(
+    images: &MetadataHandle,
+    (partition, epoch): (PartitionId, LeaderEpoch),
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let is_current = |image: &MetadataImage| {
+        let known = image.topics.by_id(partition.topic_id).and_then(|it| it.partitions.get(&partition.index));
+        known.is_some_and(|it| it.leader_epoch == epoch)
+    };
+    let mut images = images.clone();
+    let has_ended = async {
+        while is_current(&images.peek()) {
+            images.changed().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = has_ended => None,
+        output = work => Some(output),
+    }
 }
 
 /// A client of one remote leader.

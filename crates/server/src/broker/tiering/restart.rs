@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::queries::Leader;
+use super::queries::{Leader, in_epoch};
 use super::shared::{Shared, TierError, partition_id};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::Destination;
@@ -78,7 +78,9 @@ impl Restarts {
         let from = if is_repeated { RestartFrom::LastTiered } else { from };
         let (state, tasks, shared, handle) = (self.0.clone(), &shared.tasks, shared.clone(), handle.clone());
         tasks.spawn(async move {
-            let found = search(&shared, &handle, (leader, epoch), from).await;
+            let found = search(&shared, &handle, (leader, epoch), from);
+            let found = in_epoch(&shared.images, (partition_id(&handle), epoch), found).await;
+            let found = found.unwrap_or(Ok(None));
             let mut state = state.lock();
             if let Err(error) = &found
                 && !matches!(error, TierError::Partition(_))
