@@ -111,7 +111,8 @@ async fn search(
             leader.list_offset(EARLIEST_PENDING_UPLOAD).await.map_or(offset, |pending| offset.max(pending));
     }
     let log_start = leader.list_offset(EARLIEST).await?;
-    if offset <= log_start.max(handle.view().log_end_offset()) {
+    // A follower with a gap fetches from there, and not from its log end.
+    if offset <= log_start.max(handle.view().fetch_position().0) {
         return Ok(None);
     }
     shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
