@@ -203,7 +203,7 @@ impl DirShared {
         let starts = self.published(|log| {
             let first = log.segments.load().first().map(|first| first.base_offset)?;
             Some(log.get(&log.log_start))
-                .filter(|start| *start > first || log.is_tiered() && !log.is_start_assumed())
+                .filter(|start| *start > first || log.stores_log_start() && !log.is_start_assumed())
         });
         self.write_checks(&starts, None)?;
         self.write_offsets(LOG_START_CHECKPOINT, &starts)?;

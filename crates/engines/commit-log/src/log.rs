@@ -486,6 +486,7 @@ fn new_view(
         epochs: ArcSwap::from_pointee(EpochCache::default()),
         log_start: log_start.0.into(),
         is_tiered: false.into(),
+        stores_log_start: false.into(),
         is_start_assumed: false.into(),
         log_end: log_end.0.into(),
         high_watermark: log_start.0.into(),

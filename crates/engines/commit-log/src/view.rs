@@ -62,6 +62,8 @@ pub struct LogStatus {
     pub(crate) offline: AtomicBool,
     /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
     pub(crate) is_tiered: AtomicBool,
+    /// Whether the log is or was tiered, so that its first segment does not imply its log start offset.
+    pub(crate) stores_log_start: AtomicBool,
     /// The last written batches of the active segment.
     pub(crate) tail: Mutex<Tail>,
     pub(crate) partition: TopicPartition,
@@ -155,6 +157,10 @@ impl LogStatus {
     /// Returns whether the topic has `remote.storage.enable=true`.
     pub fn is_tiered(&self) -> bool {
         self.is_tiered.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn stores_log_start(&self) -> bool {
+        self.stores_log_start.load(Ordering::Acquire)
     }
 
     /// Returns whether the log start offset is 0 only because no checkpoint has it. The log was then not tiered when it

@@ -161,7 +161,7 @@ impl Log {
     /// Makes a log start offset durable before a tiered log drops the records below it, which may not be in the tier.
     /// With an earlier one, a restart would find a hole between the tier and the first segment.
     pub(super) fn checkpoint_log_start(&self, offset: Offset) -> Result<(), StorageError> {
-        if !self.is_tiered() {
+        if !self.stores_log_start() {
             return Ok(());
         }
         unless_disk_full(self.dir.raise_log_start(self.partition(), offset))
@@ -181,6 +181,8 @@ impl Log {
                 self.raise_log_start(first_base);
             }
         }
-        self.shared.is_tiered.store(self.config.tiering.is_some(), Ordering::Release);
+        let is_tiered = self.config.tiering.is_some();
+        self.shared.stores_log_start.store(is_tiered || self.config.was_tiered, Ordering::Release);
+        self.shared.is_tiered.store(is_tiered, Ordering::Release);
     }
 }

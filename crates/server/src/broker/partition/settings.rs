@@ -141,6 +141,7 @@ impl TopicSettings {
             verify_age_ms: layers.get(broker_key!("log.fetch.verify.age.ms")),
             transaction_verification: layers.get(broker_key!("transaction.partition.verification.enable")),
             tiering,
+            was_tiered: configs.get(topic_key!("remote.log.delete.on.disable")),
         };
         // The topics of brokers and of the registry have no schemas, and must not wait for an object store.
         let is_exempt = || {
