@@ -9,6 +9,7 @@
 mod block;
 mod buffers;
 mod cache;
+mod damages;
 mod inventory;
 mod layout;
 mod loads;

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use crate::block::{Block, BlockBatch, magic};
 use crate::cache::{Lookup, Need, Wake};
+use crate::damages::Damages;
 use crate::layout::Layout;
 use crate::loads::{Loads, RECHECK};
 use crate::storage::RemoteStorage;
@@ -33,6 +34,7 @@ pub struct RemoteLog {
     tier: Mutex<Option<Arc<Tier>>>,
     /// Asks the owner for a newer [`Tier`].
     refresh: Wake,
+    damages: Damages,
 }
 
 /// The outcome of a read that has not failed.
@@ -79,7 +81,12 @@ impl RemoteLog {
         refresh: impl Fn() + Send + Sync + 'static,
     ) -> Self {
         let loads = Loads { storage, wake: Arc::new(wake) };
-        Self { loads, local, tier: Mutex::default(), refresh: Arc::new(refresh) }
+        Self { loads, local, tier: Mutex::default(), refresh: Arc::new(refresh), damages: Damages::default() }
+    }
+
+    /// Returns the missing and damaged objects that readers have needed recently, unless those records are deleted.
+    pub fn damages(&self) -> Vec<Arc<str>> {
+        self.damages.since(self.local.log_start_offset())
     }
 
     pub fn tier(&self) -> Option<Arc<Tier>> {
@@ -120,13 +127,14 @@ impl RemoteLog {
         max_bytes: usize,
         first_batch: FirstBatch,
     ) -> Result<RemoteRead<(ReadPlan, Vec<AbortedTxn>)>, ReadError> {
-        self.outcome(self.find(offset).and_then(|found| {
+        let read = self.find(offset).and_then(|found| {
             let aborted = self.aborted(&found, limit)?;
             let plan = self.take(&found, Offset::MAX, max_bytes, first_batch).0;
             let overlaps = |it: &&AbortedTxn| it.last_offset >= offset && it.first_offset < plan.upper_bound;
             let aborted = aborted.iter().flat_map(|all| all.iter()).filter(overlaps).copied().collect();
             Ok((plan, aborted))
-        }))
+        });
+        self.outcome(offset, read)
     }
 
     /// Reads complete batches from the one that holds `offset`, even if the local log should have them. If the tier
@@ -147,7 +155,7 @@ impl RemoteLog {
         let plan = self
             .find_in(offset, segment_at)
             .map(|it| self.take(&it, Offset::MAX, max_bytes, FirstBatch::Whole).0);
-        self.outcome(plan.map(|plan| plan.to_bytes().expect("the plan is in memory")))
+        self.outcome(offset, plan.map(|plan| plan.to_bytes().expect("the plan is in memory")))
     }
 
     /// Returns the headers of the batches with `offset` in the local log and in `segment`, which `tier` need not have.
@@ -162,7 +170,7 @@ impl RemoteLog {
             |it| segment.contains(it).then(|| (tier.clone(), segment.clone())).ok_or(Miss::Local(it));
         let block = loop {
             let changed = self.loads.storage.changed.notified();
-            match self.outcome(self.find_in(offset, segment_at))? {
+            match self.outcome(offset, self.find_in(offset, segment_at))? {
                 RemoteRead::Ready(found) => break found.block,
                 RemoteRead::Pending => _ = timeout(RECHECK, changed).await,
                 RemoteRead::Local(_) => return Ok(None),
@@ -182,7 +190,7 @@ impl RemoteLog {
         limit: ReadLimit,
         max_bytes: usize,
     ) -> Result<RemoteRead<BatchRun>, ReadError> {
-        self.outcome(self.find(wanted.start).and_then(|found| {
+        let run = self.find(wanted.start).and_then(|found| {
             let transactions = self.aborted(&found, limit)?.filter(|it| !it.is_empty());
             let (plan, batches) = self.take(&found, wanted.end, max_bytes, FirstBatch::Whole);
             let bytes_of = |batch: &BlockBatch| found.block.bytes_of(std::slice::from_ref(batch));
@@ -196,7 +204,8 @@ impl RemoteLog {
             let start =
                 if magic(bytes_of(&batches[0])) < 2 { wanted.start } else { batches[0].offsets.start };
             Ok(BatchRun { offsets: start..plan.upper_bound, plan, aborted })
-        }))
+        });
+        self.outcome(wanted.start, run)
     }
 
     /// Finds the first record from the log start on with at least `timestamp`, in the tier or else in the local log.
@@ -206,7 +215,8 @@ impl RemoteLog {
         loop {
             let changed = self.loads.storage.changed.notified();
             offset = offset.max(self.local.log_start_offset());
-            match self.outcome(self.search(timestamp, &mut offset))? {
+            let searched = self.search(timestamp, &mut offset);
+            match self.outcome(offset, searched)? {
                 RemoteRead::Ready(None) => tokio::task::yield_now().await,
                 RemoteRead::Ready(found) => return Ok(found),
                 RemoteRead::Pending => _ = timeout(RECHECK, changed).await,
@@ -258,14 +268,14 @@ impl RemoteLog {
         Ok(None)
     }
 
-    fn outcome<T>(&self, result: Result<T, Miss>) -> Result<RemoteRead<T>, ReadError> {
+    fn outcome<T>(&self, offset: Offset, result: Result<T, Miss>) -> Result<RemoteRead<T>, ReadError> {
         match result {
             Ok(value) => Ok(RemoteRead::Ready(value)),
             Err(Miss::Pending) => Ok(RemoteRead::Pending),
             Err(Miss::Local(offset)) => Ok(RemoteRead::Local(offset)),
             Err(Miss::Hole(description)) => Err(ReadError::Remote(description)),
             Err(Miss::Damaged(description)) => {
-                self.loads.storage.store.report_damage(&description);
+                self.damages.add(&description, offset);
                 Err(ReadError::Remote(description))
             }
         }

@@ -14,13 +14,11 @@ use ottla_store::{BoxFuture, Parts, Store, StoreError, StoreErrorKind};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 /// How often a lasting problem is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a damaged object is reported after a reader has last needed it.
-const DAMAGE_MEMORY: Duration = Duration::from_secs(600);
-const DAMAGES_MAX: usize = 100;
+const UNREADABLE_MAX: usize = 100;
 /// How long the reads of one object fail in a store that works before that counts as damage, unless they are denied.
 const LASTING: Duration = Duration::from_secs(60);
 
@@ -47,8 +45,6 @@ struct State {
     counters: BTreeMap<&'static str, StoreCounters>,
     /// The error of each kind of call whose last attempt has found the store unavailable, and when it was logged.
     outages: BTreeMap<&'static str, (StoreError, Instant)>,
-    /// The descriptions of missing and damaged objects, and when each was logged.
-    damages: BTreeMap<Arc<str>, Instant>,
     /// The keys whose reads have been failing since the last outage.
     unreadable: BTreeMap<String, Failures>,
 }
@@ -97,27 +93,6 @@ impl Monitor {
     /// Returns whether the last write of a probe key, if any, has found the store available.
     pub fn is_writable(&self) -> bool {
         !self.state.lock().outages.contains_key("write")
-    }
-
-    /// Returns the missing and damaged objects that readers have needed recently.
-    pub fn damages(&self) -> Vec<Arc<str>> {
-        let mut state = self.state.lock();
-        state.damages.retain(|_, logged| logged.elapsed() < DAMAGE_MEMORY);
-        state.damages.keys().cloned().collect()
-    }
-
-    /// Records that a reader gets an error instead of records.
-    pub(crate) fn report_damage(&self, description: &Arc<str>) {
-        let damages = &mut self.state.lock().damages;
-        if damages.len() >= DAMAGES_MAX {
-            damages.retain(|_, logged| logged.elapsed() < LOG_INTERVAL);
-        }
-        let is_due =
-            damages.get(description).map_or(damages.len() < DAMAGES_MAX, |it| it.elapsed() >= LOG_INTERVAL);
-        if is_due {
-            damages.insert(description.clone(), Instant::now());
-            error!("cannot read from the tier: {description}");
-        }
     }
 
     fn watch<'a, T: Send + 'a>(
@@ -189,7 +164,7 @@ impl State {
         }
         let now = Instant::now();
         self.unreadable.retain(|_, it| now - it.last < LASTING);
-        if self.unreadable.len() < DAMAGES_MAX || self.unreadable.contains_key(key) {
+        if self.unreadable.len() < UNREADABLE_MAX || self.unreadable.contains_key(key) {
             let first = Failures { first: now, last: now, is_store_working: false };
             self.unreadable.entry(key.to_owned()).or_insert(first).last = now;
         }

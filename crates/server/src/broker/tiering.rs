@@ -73,6 +73,8 @@ use crate::metadata::MetadataHandle;
 
 /// How long a shutdown waits for the release of its lease.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most damaged objects that a broker reports.
+const DAMAGES_MAX: usize = 100;
 
 /// The object store of a broker and the threads that call it, which tiering and remote replication share.
 #[derive(Clone)]
@@ -152,6 +154,13 @@ impl Tiering {
             Some(Doubt::Wrong(problem)) => Some(problem),
             unknown => self.storage().store().outage().or(unknown.map(|doubt| doubt.to_string())),
         }
+    }
+
+    /// Returns the missing and damaged objects that the readers of this broker's replicas have needed recently.
+    pub fn damages(&self) -> Vec<Arc<str>> {
+        let replicas = self.replicas.lock();
+        let tiered = replicas.values().filter(|it| !it.is_removed() && it.handle.view().is_tiered());
+        tiered.flat_map(|it| it.remote.damages()).take(DAMAGES_MAX).collect()
     }
 
     /// Returns whether the store is confirmed as the cluster's.

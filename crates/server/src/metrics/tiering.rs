@@ -1,7 +1,6 @@
 //! The series of tiered storage. A broker that does not tier has none of them.
 
 use ottla_http::metrics::{Labels, Page};
-use ottla_remote_log::RemoteStorage;
 use ottla_runtime::clock;
 
 use super::limits::{Limits, WhenFull};
@@ -11,7 +10,7 @@ const OPERATIONS: [&str; 4] = ["read", "write", "delete", "list"];
 
 /// Omits the series of partitions unless `is_current`, because another broker may have taken them over.
 pub fn write(page: &mut Page, limits: &mut Limits, tiering: &Tiering, is_current: bool) {
-    write_store(page, tiering.storage());
+    write_store(page, tiering);
     page.gauge(
         "ottla_tier_store_confirmed",
         "1 if the store has this cluster's marker. Otherwise nothing is tiered.",
@@ -53,15 +52,15 @@ fn write_backup(page: &mut Page, backup: &BackupStatus) {
         .value(backup.interval.as_secs_f64());
 }
 
-fn write_store(page: &mut Page, storage: &RemoteStorage) {
-    let store = storage.store();
+fn write_store(page: &mut Page, tiering: &Tiering) {
+    let store = tiering.storage().store();
     page.gauge(
         "ottla_tier_store_available",
         "0 if the last request of some kind found the store unavailable.",
     )
     .value(store.outage().is_none());
     page.gauge("ottla_tier_damaged_objects", "Missing or damaged objects that readers needed recently.")
-        .value(store.damages().len());
+        .value(tiering.damages().len());
     let totals = OPERATIONS.map(|operation| (Labels::of("operation", operation), store.counters(operation)));
     page.counter("ottla_tier_store_requests_total", "Calls to the object store.")
         .samples(totals.iter().map(|(labels, it)| (labels, it.requests)));

@@ -236,7 +236,7 @@ async fn missing_object_is_an_error_that_does_not_reset_the_consumer() {
         error(fetch(&mut client, &[5]).await[0].error_code) == ErrorCode::UnknownServerError
     })
     .await;
-    let damages = node.running.node.broker().tiering.as_ref().unwrap().storage().store().damages();
+    let damages = node.running.node.broker().tiering.as_ref().unwrap().damages();
     assert!(damages[0].contains(&key), "{damages:?}");
     until_async(async || offsets_in(&fetch(&mut client, &[8]).await[0]) == [8, 9]).await;
     node.running.stop().await;

@@ -26,7 +26,7 @@ async fn missing_or_short_object_is_named_and_read_again_after_its_repair() {
             }
             let (read, error) = reader.consume(Offset(0), 1).await;
             assert!(is_same(&read, &written[..read.len()]) && error.unwrap().to_string().contains(&key));
-            assert!(reader.storage.store().damages()[0].contains(&key));
+            assert!(reader.remote.damages()[0].contains(&key));
             fixture.store.insert(&key, object);
             tokio::time::advance(Duration::from_secs(5)).await;
             assert!(is_same(&reader.consume(Offset(0), 1).await.0, fixture.tiered(&written)));

@@ -39,7 +39,7 @@ pub struct TieredReplica {
     pub wake: Arc<Notify>,
     pub restarts: Restarts,
     pub checks: Checks,
-    remote: Arc<RemoteLog>,
+    pub remote: Arc<RemoteLog>,
     release: Release,
     rounds: Failures,
     copies: Activity,

@@ -62,7 +62,7 @@ async fn archived_object_is_an_error_for_its_readers_and_no_outage() {
         error(fetch(&mut client, &[5]).await[0].error_code) == ErrorCode::UnknownServerError
     })
     .await;
-    assert!(tiering.storage().store().damages()[0].contains(&key));
+    assert!(tiering.damages()[0].contains(&key));
     node.running.stop().await;
 }
 

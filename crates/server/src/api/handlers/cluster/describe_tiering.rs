@@ -57,12 +57,11 @@ pub async fn handle(
 }
 
 fn store(location: &str, tiering: &Tiering) -> ExtendedTieringStore {
-    let storage = tiering.storage();
-    let cache = storage.cache_usage();
+    let cache = tiering.storage().cache_usage();
     ExtendedTieringStore {
         location: location.into(),
         outage: tiering.store_problem().as_deref().map(Str::from),
-        damages: storage.store().damages().iter().map(|damage| Str::from(&**damage)).collect(),
+        damages: tiering.damages().iter().map(|damage| Str::from(&**damage)).collect(),
         cache_used_bytes: cache.used_bytes as i64,
         cache_limit_bytes: cache.limit_bytes as i64,
         is_split: tiering.is_store_split(),
