@@ -19,6 +19,8 @@ pub struct Inventory {
     pub segments: Vec<Arc<RemoteSegment>>,
     /// Why each other manifest cannot be used.
     pub unusable: Vec<String>,
+    /// The sizes of all objects in the folder, by key.
+    pub objects: BTreeMap<String, u64>,
 }
 
 impl RemoteStorage {
@@ -77,7 +79,8 @@ impl RemoteStorage {
                 Err(reason) => inventory.unusable.push(format!("{key}: {reason}")),
             }
         }
-        Ok(inventory)
+        drop(reads);
+        Ok(Inventory { objects, ..inventory })
     }
 
     fn complete_segment(

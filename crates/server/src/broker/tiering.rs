@@ -20,6 +20,7 @@ mod failures;
 mod leases;
 mod log_start;
 mod metadata_topic;
+mod missing;
 mod orphans;
 mod ownership;
 mod queries;
@@ -41,7 +42,7 @@ use std::time::Duration;
 use ottla_backup::Heartbeat;
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::topic_key;
-use ottla_model::{ConfigResourceType, ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_model::{ConfigResourceType, ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
 use ottla_remote_log::RemoteStorage;
 use ottla_rpc::RpcNetwork;
@@ -202,6 +203,13 @@ impl Tiering {
                 status => status,
             });
         statuses.collect()
+    }
+
+    /// Returns whether a tiered replica has yet to list its objects after a pass of the scrub, and starts that at once.
+    pub fn hasten_scrub(&self, partition: &TopicPartition) -> bool {
+        let handle = self.shared.partitions.by_name(&partition.topic, partition.partition).ok();
+        let replica = handle.and_then(|it| self.replicas.lock().get(&partition_id(&it)).cloned());
+        replica.is_some_and(|it| it.handle.view().is_tiered() && it.hasten_scrub())
     }
 
     /// Returns how many of a sample of the cluster's segments this broker's store has, unless it cannot be adopted.

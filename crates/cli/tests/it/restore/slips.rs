@@ -436,7 +436,7 @@ fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
     cluster.stop_all();
     let logs = files(store.path()).into_keys().filter(|it| it.extension().is_some_and(|it| it == "log"));
     fs::remove_file(logs.max().unwrap()).unwrap();
-    cluster.start();
+    cluster.start_degraded("the store lacks 1 segment with the offsets 3 to 3");
     cluster.run("topics set orders local.retention.bytes=1 --yes");
     cluster.await_degraded("lacks an object of the segment");
     assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e"));

@@ -2,6 +2,7 @@
 
 mod decisions;
 mod formats;
+mod missing;
 mod recovery;
 
 use std::sync::Arc;

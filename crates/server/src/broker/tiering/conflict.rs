@@ -53,7 +53,7 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     while matches!(shared.ownership.owner(), Owner::Pending | Owner::Vacant) && began.elapsed() < WAIT_MAX {
         sleep(PAUSE).await;
     }
-    let Findings { evidence, snapshot, listed, unlisted, failure } =
+    let Findings { evidence, snapshot, listed, unlisted, failure, .. } =
         evidence::gather(shared, handle, epoch, true).await?;
     if evidence.decide() != Recovery::Conflict {
         return Ok(None);
@@ -64,7 +64,7 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     let last = unlisted.map(|(last, _)| last).or(listed).filter(|_| evidence.store != Relation::Unknown);
     let (Some(last), None) = (last, &failure) else { return Err(failure.unwrap_or(TierError::Uncompared)) };
     let mut foreign = Vec::new();
-    for segment in evidence::unlisted(shared, handle, &snapshot, usize::MAX, false).await? {
+    for segment in evidence::unlisted(shared, handle, &snapshot, false).await? {
         if segment.end > log.log_end
             || segment.end > log.log_start && {
                 let batch = evidence::compare_batch(shared, handle, &snapshot, epoch, &segment).await?;

@@ -44,7 +44,7 @@ impl Continuation {
         let divergence = snapshot.leader_log(epoch).divergence(&epochs, last.end);
         let log = LocalLog { log_start: local.log_start, segments: Vec::new(), log_end: last.end, epochs };
         let unlisted = match shared.metadata.state(last) {
-            None => evidence::unlisted(shared, handle, snapshot, usize::MAX, true).await?,
+            None => evidence::unlisted(shared, handle, snapshot, true).await?,
             Some(_) => Vec::new(),
         };
         let plan = RebuildPlan::new(&snapshot.listed.segments, &unlisted, &log);

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_record::BatchHeader;
-use ottla_store::StoreErrorKind;
-use ottla_tier::{Evidence, LastBatch, LogState, Owner, Relation, RemoteSegment, newest_unlisted};
+use ottla_remote_log::Inventory;
+use ottla_tier::{
+    Evidence, LastBatch, LogState, Owner, Relation, RemoteSegment, missing_object, newest_unlisted,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::metadata_topic::MetadataError;
@@ -31,8 +33,18 @@ pub struct Findings {
     /// The segments that the relations of the catalog and of the store rest on.
     pub listed: Option<Arc<RemoteSegment>>,
     pub unlisted: Option<(Arc<RemoteSegment>, LastBatch)>,
+    /// Whether the store's listing, if there was one, lacks a segment that the catalog had before it.
+    pub lacks_segments: bool,
     /// Why a source could not be read.
     pub failure: Option<TierError>,
+}
+
+/// What one listing of a partition's folder shows.
+#[derive(Default)]
+struct Stored {
+    /// The newest segment, if the catalog does not list it.
+    newest: Option<(Arc<RemoteSegment>, LastBatch)>,
+    lacks_segments: bool,
 }
 
 /// Returns the findings of the leader of `epoch`. Without `reads_store`, an earlier listing counts as still valid.
@@ -63,16 +75,18 @@ pub async fn gather(
         (Relation::Empty, _) if !snapshot.listed.deleted_ends.is_empty() => (Relation::Agrees, None),
         (relation, segment) => (relation, segment.cloned()),
     };
-    let newest = || find_newest(shared, handle, &snapshot, (epoch, log));
-    let newest = match reads_store || has_conflict {
-        false => Ok(None),
-        true if patience.is_zero() => newest().await,
+    let read = || read_store(shared, handle, &snapshot, (epoch, log));
+    let stored = match reads_store || has_conflict {
+        false => Ok(Stored::default()),
+        true if patience.is_zero() => read().await,
         true => tokio::select! {
             biased;
-            found = newest() => found,
+            stored = read() => stored,
             () = lose_patience(shared) => Err(TierError::Uncompared),
         },
     };
+    let lacks_segments = stored.as_ref().is_ok_and(|it| it.lacks_segments);
+    let newest = stored.map(|it| it.newest);
     let store = match &newest {
         Ok(Some((segment, batch))) => leader.compare_unlisted(segment, *batch),
         Ok(None) => Relation::Empty,
@@ -84,9 +98,15 @@ pub async fn gather(
     let evidence =
         Evidence { log, catalog, store, owner: shared.ownership.owner(), has_diverged, has_conflict };
     let (unlisted, failure) = newest.map_or_else(|error| (None, Some(error)), |found| (found, None));
-    // Tiering needs no right to list.
-    let failure = failure.filter(|it| !matches!(it, TierError::Store(error) if error.kind == StoreErrorKind::Denied && error.action == "list"));
-    Ok(Findings { evidence, snapshot, listed, unlisted, failure: loaded.err().map(Into::into).or(failure) })
+    let failure = failure.filter(|it| !it.is_denied_listing());
+    Ok(Findings {
+        evidence,
+        snapshot,
+        listed,
+        unlisted,
+        lacks_segments,
+        failure: loaded.err().map(Into::into).or(failure),
+    })
 }
 
 /// Returns when a leader stops waiting for the store. One that is known to be old waits for as long as the store works.
@@ -112,13 +132,12 @@ async fn load_catalog(
     }
 }
 
-/// Returns the newest segment in the store, if the catalog does not list it.
-async fn find_newest(
+async fn read_store(
     shared: &Shared,
     handle: &PartitionHandle,
     snapshot: &Snapshot,
     (epoch, log): (LeaderEpoch, LogState),
-) -> Result<Option<(Arc<RemoteSegment>, LastBatch)>, TierError> {
+) -> Result<Stored, TierError> {
     while !shared.is_store_checked.load(Ordering::Relaxed) && shared.ownership.owner() == Owner::Unknown {
         if handle.awaited_epoch().is_none() {
             break;
@@ -130,30 +149,47 @@ async fn find_newest(
     }
     // The semaphore is never closed.
     let _permit = shared.comparisons.acquire().await;
-    let mut unlisted = unlisted(shared, handle, snapshot, NEWEST_MAX, log == LogState::Lost).await?;
+    let (partition, readable) = ((&*handle.name.topic, partition_id(handle)), snapshot.readable());
+    let Inventory { segments, objects, .. } =
+        shared.storage.inventory(partition, &snapshot.known(), NEWEST_MAX).await?;
+    let lacks_segments =
+        readable.iter().any(|it| missing_object(shared.storage.prefix(), it, &objects).is_some());
+    let mut unlisted = select_unlisted(shared, handle, snapshot, segments, log == LogState::Lost).await?;
     if unlisted.iter().any(|it| it.last_epoch() >= epoch) {
         // A successor of this leader lists a segment before it uploads it.
         shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
         unlisted.retain(|it| shared.metadata.state(it).is_none());
     }
-    let Some(newest) = newest_unlisted(&snapshot.readable(), &unlisted, &snapshot.local.log) else {
+    let Some(newest) = newest_unlisted(&readable, &unlisted, &snapshot.local.log) else {
         // A mount that has vanished is empty too.
-        return Ok(shared.ownership.check_marker().await.map(|()| None)?);
+        shared.ownership.check_marker().await?;
+        return Ok(Stored { newest: None, lacks_segments });
     };
-    Ok(Some((newest.clone(), compare_batch(shared, handle, snapshot, epoch, newest).await?)))
+    let batch = compare_batch(shared, handle, snapshot, epoch, newest).await?;
+    Ok(Stored { newest: Some((newest.clone(), batch)), lacks_segments })
 }
 
-/// Returns up to `count_max` of the highest segments that only the store has. A restore leaves some segments of its
-/// source out on purpose, which count only `with_source`.
+/// Returns the segments that only the store has. A restore leaves some segments of its source out on purpose, which
+/// count only `with_source`.
 pub async fn unlisted(
     shared: &Shared,
     handle: &PartitionHandle,
     snapshot: &Snapshot,
-    count_max: usize,
     with_source: bool,
 ) -> Result<Vec<Arc<RemoteSegment>>, TierError> {
     let partition = (&*handle.name.topic, partition_id(handle));
-    let mut segments = shared.storage.inventory(partition, &snapshot.known(), count_max).await?.segments;
+    let stored = shared.storage.inventory(partition, &snapshot.known(), usize::MAX).await?.segments;
+    select_unlisted(shared, handle, snapshot, stored, with_source).await
+}
+
+/// Returns those of an inventory's `segments` that count as [`unlisted`].
+async fn select_unlisted(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    mut segments: Vec<Arc<RemoteSegment>>,
+    with_source: bool,
+) -> Result<Vec<Arc<RemoteSegment>>, TierError> {
     if !segments.is_empty()
         && !with_source
         && let Some(taken_over_at) = takeover::time(shared).await?

@@ -11,6 +11,7 @@ use tracing::info;
 
 use super::continuation::Continuation;
 use super::evidence::{Findings, gather};
+use super::missing::MissingSegments;
 use super::shared::{Shared, TierError};
 use crate::broker::partition::PartitionHandle;
 
@@ -30,7 +31,12 @@ impl Checks {
     }
 
     /// Checks a leader, unless it has passed.
-    pub async fn run(&self, shared: &Shared, handle: &PartitionHandle) -> Result<(), TierError> {
+    pub async fn run(
+        &self,
+        shared: &Shared,
+        handle: &PartitionHandle,
+        missing: &MissingSegments,
+    ) -> Result<(), TierError> {
         let _turn = self.turn.lock().await;
         let (awaited, term) = (handle.awaited_epoch(), shared.ownership.term());
         let epoch = awaited.unwrap_or(handle.leader_epoch());
@@ -43,6 +49,9 @@ impl Checks {
         } else {
             let is_listed = term.is_some_and(|term| self.passed.lock().is_some_and(|it| it.1 == term));
             let findings = gather(shared, handle, epoch, awaited.is_some() || !is_listed).await?;
+            if findings.lacks_segments {
+                missing.suspect();
+            }
             carry_out(shared, handle, epoch, findings).await?
         };
         if has_evidence && let Some(term) = term {
@@ -57,7 +66,7 @@ async fn carry_out(
     shared: &Shared,
     handle: &PartitionHandle,
     epoch: LeaderEpoch,
-    Findings { evidence, snapshot, listed, unlisted, failure }: Findings,
+    Findings { evidence, snapshot, listed, unlisted, failure, .. }: Findings,
 ) -> Result<bool, TierError> {
     let unlisted = unlisted.map(|(segment, _)| segment);
     match evidence.decide() {

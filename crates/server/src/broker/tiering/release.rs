@@ -25,6 +25,11 @@ impl Release {
         self.0.lock().insert(segment);
     }
 
+    /// Makes the next update look up every copy again.
+    pub fn forget(&self) {
+        self.0.lock().clear();
+    }
+
     /// Tells the log up to which offset its segments may be deleted. The readers must have the tier of `snapshot`.
     pub async fn update(
         &self,

@@ -1,8 +1,10 @@
-//! The task of one tiered replica. It has three activities, none of which waits for another.
+//! The task of one tiered replica. It has four activities, none of which waits for another.
 //!
 //! Each *round* combines the catalog with the local log. That gives readers their segments, lets local retention
 //! proceed, and on the leader applies the total retention. The leader then *copies* closed segments and *deletes*
-//! garbage. Readers get no tier before the catalog has been read, so "unknown" is never taken for "nothing is tiered".
+//! garbage. A *listing* finds the segments that the store lacks.
+//!
+//! Readers get no tier before the catalog has been read, so "unknown" is never taken for "nothing is tiered".
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -23,6 +25,7 @@ use super::copier::Copier;
 use super::deletion::{self, Reason, is_tier_disabled};
 use super::failures::{Failures, PAUSE};
 use super::log_start;
+use super::missing::MissingSegments;
 use super::recovery::{self, Checks};
 use super::release::Release;
 use super::restart::Restarts;
@@ -41,6 +44,8 @@ pub struct TieredReplica {
     pub checks: Checks,
     pub remote: Arc<RemoteLog>,
     release: Release,
+    missing: MissingSegments,
+    listing_due: Notify,
     rounds: Failures,
     copies: Activity,
     deletions: Activity,
@@ -85,6 +90,8 @@ impl TieredReplica {
             checks: Checks::default(),
             remote,
             release: Release::default(),
+            missing: MissingSegments::new(handle),
+            listing_due: Notify::new(),
             rounds: Failures::default(),
             copies: Activity::default(),
             deletions: Activity::default(),
@@ -106,6 +113,8 @@ impl TieredReplica {
         let segments = view.segment_sizes();
         let lagging = segments.windows(2).filter(|pair| pair[1].0 > pending).map(|pair| pair[0].1);
         let failures = [&self.rounds, &self.copies.failures, &self.deletions.failures];
+        let missing = tier.as_ref().and_then(|tier| self.missing.problem(&self.handle, tier));
+        let problems = [failures.into_iter().find_map(Failures::problem), missing];
         TierStatus {
             handle: self.handle.clone(),
             tier,
@@ -114,8 +123,17 @@ impl TieredReplica {
             untiered_since: view.first_append(pending),
             untiered_ms_max: Some(self.untiered_ms_max.load(Ordering::Relaxed)).filter(|ms| *ms >= 0),
             deletion_backlog: self.deletion_backlog.load(Ordering::Relaxed),
-            problem: failures.into_iter().find_map(Failures::problem),
+            problem: problems.into_iter().flatten().reduce(|all, next| format!("{all}. Also, {next}")),
         }
+    }
+
+    /// Returns whether the listing that follows a pass of the scrub has yet to end, and starts it at once.
+    pub fn hasten_scrub(&self) -> bool {
+        let is_pending = self.missing.is_scrub_pending(&self.handle);
+        if is_pending {
+            self.listing_due.notify_one();
+        }
+        is_pending
     }
 
     /// Runs until there is nothing left to do, and `forget` confirms that.
@@ -125,12 +143,13 @@ impl TieredReplica {
             self.has_ended.store(true, Ordering::Relaxed);
             self.start_activities();
         };
-        tokio::join!(rounds, self.run_copies(shared), self.run_deletions(shared));
+        tokio::join!(rounds, self.run_copies(shared), self.run_deletions(shared), self.run_listings(shared));
     }
 
     fn start_activities(&self) {
         self.copies.due.notify_one();
         self.deletions.due.notify_one();
+        self.listing_due.notify_one();
     }
 
     async fn run_rounds(&self, shared: &Shared, forget: impl Fn() -> bool) {
@@ -161,7 +180,7 @@ impl TieredReplica {
             return self.delete_tier(shared, since).await;
         }
         // No failure may prevent the later steps, each of which has its own conditions.
-        let checked = self.checks.run(shared, handle).await;
+        let checked = self.checks.run(shared, handle, &self.missing).await;
         if handle.leadership().leads && self.is_copying(shared) {
             let rolled = handle.run(|it| {
                 it.log
@@ -185,6 +204,9 @@ impl TieredReplica {
         let snapshot = self.refresh(shared).await?;
         self.plan_activities(shared, &snapshot);
         let released = self.release.update(shared, handle, &snapshot).await;
+        if handle.leadership().leads && matches!(released, Err(TierError::NotInStore(_))) {
+            self.missing.suspect();
+        }
         checked.and(settled)?;
         let Some(hole) = snapshot.tier.hole() else { return released.map(|()| true) };
         let cause = match shared.metadata.is_misplaced(partition_id(handle)) {
@@ -313,6 +335,18 @@ impl TieredReplica {
             ),
         );
         self.is_copying(shared).then_some(CopyLag { ms, bytes })
+    }
+
+    async fn run_listings(&self, shared: &Shared) {
+        loop {
+            self.listing_due.notified().await;
+            if self.has_ended.load(Ordering::Relaxed) {
+                return;
+            } else if self.handle.view().is_tiered() && self.missing.update(shared, &self.handle).await {
+                self.release.forget();
+                self.wake.notify_one();
+            }
+        }
     }
 
     async fn run_deletions(&self, shared: &Shared) {

@@ -8,14 +8,14 @@ use ottla_commit_log::StorageError;
 use ottla_metadata::configs::ownership::Receipts;
 use ottla_metadata::configs::{AlterOperation, BrokerKey, TopicKey};
 use ottla_metadata::{MetadataImage, broker_key};
-use ottla_model::{ConfigResourceType, ErrorCode, Offset, Uuid};
+use ottla_model::{ConfigResourceType, ErrorCode, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_remote_log::{RemoteConfig, RemoteError, RemoteStorage};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::workers::Workers;
-use ottla_store::{PART_BYTES, Store, StoreError};
+use ottla_store::{PART_BYTES, Store, StoreError, StoreErrorKind};
 use ottla_tier::{METADATA_TOPIC, PartitionId, RemoteSegment};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -35,6 +35,8 @@ use crate::metadata::MetadataHandle;
 const DELETION_REQUESTS_MAX: usize = 16;
 /// The most folders that new leaders list at once.
 const COMPARISONS_MAX: usize = 8;
+/// The most folders that are searched for missing segments at once. No new leader waits for those.
+const LISTINGS_MAX: usize = 4;
 /// The time between two checks of the store, unless `remote.log.manager.task.interval.ms` is shorter.
 const STORE_TICK: Duration = Duration::from_secs(5);
 /// How long a broker waits for its image to reach an offset that another broker has written into the store.
@@ -59,6 +61,7 @@ pub struct Shared {
     pub deletion_batches: Semaphore,
     pub deletion_requests: Semaphore,
     pub comparisons: Semaphore,
+    pub listings: Semaphore,
     pub images: MetadataHandle,
     /// Held while this broker changes its receipts.
     receipts: tokio::sync::Mutex<()>,
@@ -121,6 +124,11 @@ pub enum TierError {
 }
 
 impl TierError {
+    /// Returns whether the store denies a listing. Tiering works without that right.
+    pub fn is_denied_listing(&self) -> bool {
+        matches!(self, Self::Store(error) if error.kind == StoreErrorKind::Denied && error.action == "list")
+    }
+
     /// Returns the code for an operator's request.
     pub fn error_code(&self) -> ErrorCode {
         match self {
@@ -179,6 +187,7 @@ impl Shared {
             deletion_batches: Semaphore::new(deletions),
             deletion_requests: Semaphore::new(DELETION_REQUESTS_MAX),
             comparisons: Semaphore::new(COMPARISONS_MAX),
+            listings: Semaphore::new(LISTINGS_MAX),
             broker,
             config,
             partitions,
@@ -272,6 +281,15 @@ impl Shared {
         let _ = timeout(IMAGE_TIMEOUT, self.images.wait_for(last)).await;
         if self.images.offset() >= last { Ok(()) } else { Err(TierError::StaleImage) }
     }
+}
+
+/// Returns the remedy for objects that are lost, whose last offset precedes `end`.
+pub fn remedy_for_lost_objects(partition: &TopicPartition, end: Offset) -> String {
+    let TopicPartition { topic, partition: index } = partition;
+    format!(
+        "Put the objects back, or give up those and all earlier records with `ottla records delete {topic}:{index} \
+         --before {end}`"
+    )
 }
 
 pub fn partition_id(handle: &PartitionHandle) -> PartitionId {

@@ -180,7 +180,9 @@ fn describe(broker: &Broker, access: Access<'_>, selection: &Selection<'_>, resp
         for log in selection.filter(logs) {
             if !broker.scrubs.has_failed(&log) {
                 response.replicas += 1;
-                response.pending_replicas += i32::from(log.is_scrub_pending());
+                let awaits_tier =
+                    || broker.tiering.as_ref().is_some_and(|it| it.hasten_scrub(log.partition()));
+                response.pending_replicas += i32::from(log.is_scrub_pending() || awaits_tier());
                 scrubbed_partitions += usize::from(!log.is_metadata_log());
             }
             let (segments, lost_end) = (log.damage(), lost_end(broker, &dir, &log));

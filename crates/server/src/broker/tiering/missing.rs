@@ -1,0 +1,134 @@
+//! Finds the segments that the catalog lists and the store lacks, by listing a partition's folder.
+//!
+//! Every replica does that after each pass of its scrub, so that a later leader knows the outcome too. A leader also
+//! does it on a suspicion, and repeats it for as long as it reports a segment. A listing that fails, or that is not of
+//! the confirmed store, changes nothing.
+
+use std::collections::BTreeMap;
+
+use ottla_model::{Millis, Uuid};
+use ottla_tier::{RemoteSegment, SegmentState, Tier, missing_object, offset_ranges};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{debug, error};
+
+use super::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
+use crate::broker::partition::PartitionHandle;
+
+/// The most ranges of offsets that a report names.
+const RANGES_MAX: usize = 8;
+
+/// What one replica knows of its missing segments.
+pub struct MissingSegments(Mutex<State>);
+
+struct State {
+    /// The key of one missing object, by the id of its segment.
+    objects: BTreeMap<Uuid, String>,
+    is_suspected: bool,
+    /// The last pass of the scrub that an attempt has followed.
+    scrub_pass: Option<Millis>,
+    attempted_at: Option<Instant>,
+}
+
+impl MissingSegments {
+    pub fn new(handle: &PartitionHandle) -> Self {
+        let scrub_pass = handle.view().scrub_state().last_pass;
+        Self(Mutex::new(State {
+            objects: BTreeMap::new(),
+            is_suspected: false,
+            scrub_pass,
+            attempted_at: None,
+        }))
+    }
+
+    /// Makes a listing due.
+    pub fn suspect(&self) {
+        self.0.lock().is_suspected = true;
+    }
+
+    /// Returns whether no attempt has followed the last pass of the scrub.
+    pub fn is_scrub_pending(&self, handle: &PartitionHandle) -> bool {
+        let last_pass = handle.view().scrub_state().last_pass;
+        self.0.lock().scrub_pass != last_pass
+    }
+
+    /// Describes the missing segments of a leader's `tier`, if there are any.
+    pub fn problem(&self, handle: &PartitionHandle, tier: &Tier) -> Option<String> {
+        let state = self.0.lock();
+        if state.objects.is_empty() || !handle.leadership().leads {
+            return None;
+        }
+        let needed = tier.segments_from(tier.first_offset().max(handle.log_start_offset()));
+        let missing: Vec<&RemoteSegment> =
+            needed.iter().map(|it| &**it).filter(|it| state.objects.contains_key(&it.id)).collect();
+        let (key, end) = (&state.objects[&missing.first()?.id], missing.last()?.end);
+        let (count, ranges) = (missing.len(), offset_ranges(missing));
+        let named = ranges.iter().take(RANGES_MAX).map(|it| format!("{} to {}", it.start, it.end + -1));
+        let offsets = Vec::from_iter(named).join(", ");
+        let others = if ranges.len() > RANGES_MAX { " and others" } else { "" };
+        let noun = if count == 1 { "segment" } else { "segments" };
+        Some(format!(
+            "the store lacks {count} {noun} with the offsets {offsets}{others}, beginning with the object {key}. Their \
+             local copies are kept, if there are any. {}",
+            remedy_for_lost_objects(&handle.name, end)
+        ))
+    }
+
+    /// Lists the folder if that is due. Returns whether the missing segments have changed.
+    pub async fn update(&self, shared: &Shared, handle: &PartitionHandle) -> bool {
+        let problem = || handle.remote().and_then(|it| self.problem(handle, &*it.tier()?));
+        let (scrub_pass, was_reported) = (handle.view().scrub_state().last_pass, problem().is_some());
+        {
+            let state = &mut *self.0.lock();
+            let has_rested = state.attempted_at.is_none_or(|at| at.elapsed() >= shared.config.task_interval);
+            let may_repeat = has_rested && shared.ownership.is_confirmed();
+            if state.scrub_pass == scrub_pass && !(may_repeat && (state.is_suspected || was_reported)) {
+                return false;
+            }
+            (state.is_suspected, state.attempted_at) = (false, Some(Instant::now()));
+        }
+        let found = find(shared, handle).await;
+        let has_changed = {
+            let state = &mut *self.0.lock();
+            state.scrub_pass = scrub_pass;
+            match found {
+                Ok(objects) => std::mem::replace(&mut state.objects, objects) != state.objects,
+                Err(error) => {
+                    debug!(partition = %handle.name, %error, "cannot look for missing segments");
+                    state.is_suspected |= !error.is_denied_listing();
+                    false
+                }
+            }
+        };
+        if let Some(problem) = problem().filter(|_| !was_reported) {
+            error!(partition = %handle.name, "{problem}");
+        }
+        has_changed
+    }
+}
+
+/// Returns a missing object of each readable segment that has one.
+async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<BTreeMap<Uuid, String>, TierError> {
+    // The semaphore is never closed.
+    let _permit = shared.listings.acquire().await;
+    shared.ownership.last_check()?;
+    let id = partition_id(handle);
+    shared.metadata.catch_up(id, Instant::now()).await?;
+    // The objects of these segments were complete before the listing.
+    let mut listed = shared.metadata.segments(id);
+    listed.retain(|it| it.is_readable());
+    if listed.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let objects = shared.storage.objects(&handle.name.topic, id).await?.into_iter().collect();
+    let with_key = |segment| Some((segment, missing_object(shared.storage.prefix(), segment, &objects)?));
+    let mut missing = Vec::from_iter(listed.iter().map(|it| &*it.segment).filter_map(with_key));
+    if !missing.is_empty() {
+        // A mount that has vanished is empty too.
+        shared.ownership.confirm().await?;
+        // A deletion is recorded before it removes an object.
+        shared.metadata.catch_up(id, Instant::now()).await?;
+        missing.retain(|(segment, _)| shared.metadata.state(segment) == Some(SegmentState::CopyFinished));
+    }
+    Ok(missing.into_iter().map(|(segment, key)| (segment.id, key)).collect())
+}
