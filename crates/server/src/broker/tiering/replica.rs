@@ -114,7 +114,8 @@ impl TieredReplica {
         let lagging = segments.windows(2).filter(|pair| pair[1].0 > pending).map(|pair| pair[0].1);
         let failures = [&self.rounds, &self.copies.failures, &self.deletions.failures];
         let missing = tier.as_ref().and_then(|tier| self.missing.problem(&self.handle, tier));
-        let problems = [failures.into_iter().find_map(Failures::problem), missing];
+        let problems =
+            [failures.into_iter().find_map(Failures::problem), missing, self.restarts.problem(&self.handle)];
         TierStatus {
             handle: self.handle.clone(),
             tier,

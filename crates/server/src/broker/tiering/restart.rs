@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::LocalStart;
-use ottla_model::{LeaderEpoch, NodeId};
+use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::api::list_offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
+use ottla_remote_log::RemoteError;
 use ottla_runtime::log_limit::LogLimit;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::failures::Failures;
 use super::queries::{Leader, in_epoch};
-use super::shared::{Shared, TierError, partition_id};
+use super::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::Destination;
 
@@ -45,16 +47,26 @@ struct State {
     search: Option<(LeaderEpoch, Restart)>,
     /// When the follower last restarted.
     restarted_at: Option<Instant>,
+    /// The offset at which the follower cannot start for lack of a segment, and the searches that have found that.
+    blocked: Option<(Offset, Failures)>,
     warnings: LogLimit,
 }
 
 impl Default for State {
     fn default() -> Self {
-        Self { search: None, restarted_at: None, warnings: LogLimit::new(LOG_INTERVAL) }
+        Self { search: None, restarted_at: None, blocked: None, warnings: LogLimit::new(LOG_INTERVAL) }
     }
 }
 
 impl Restarts {
+    /// Returns why the follower cannot start from the tier, if that needs an operator.
+    pub fn problem(&self, handle: &PartitionHandle) -> Option<String> {
+        let blocked = &mut self.0.lock().blocked;
+        blocked
+            .take_if(|(offset, _)| handle.view().fetch_position().0 >= *offset || handle.leadership().leads);
+        blocked.as_ref()?.1.problem()
+    }
+
     /// Returns the outcome of the search in this leader epoch, or starts one.
     pub fn poll(
         &self,
@@ -78,11 +90,15 @@ impl Restarts {
         let from = if is_repeated { RestartFrom::LastTiered } else { from };
         let (state, tasks, shared, handle) = (self.0.clone(), &shared.tasks, shared.clone(), handle.clone());
         tasks.spawn(async move {
-            let found = search(&shared, &handle, (leader, epoch), from);
+            let found = search_either(&shared, &handle, (leader, epoch), from);
             let found = in_epoch(&shared.images, (partition_id(&handle), epoch), found).await;
             let found = found.unwrap_or(Ok(None));
             let mut state = state.lock();
-            if let Err(error) = &found
+            if let Err(error @ TierError::FollowerBlocked { offset, .. }) = &found {
+                let failures = state.blocked.take().map(|(_, failures)| failures).unwrap_or_default();
+                failures.add(&handle.name, error, &shared.config);
+                state.blocked = Some((*offset, failures));
+            } else if let Err(error) = &found
                 && !matches!(error, TierError::Partition(_))
                 && state.warnings.is_due(())
             {
@@ -92,6 +108,24 @@ impl Restarts {
                 Some((epoch, found.ok().flatten().map_or(Restart::Failed, |it| Restart::At(Box::new(it)))));
         });
         Restart::Pending
+    }
+}
+
+/// Searches from `preferred`, or else from the other point if the store has lost the segment that precedes it.
+async fn search_either(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    leader: (NodeId, LeaderEpoch),
+    preferred: RestartFrom,
+) -> Result<Option<LocalStart>, TierError> {
+    let found = search(shared, handle, leader, preferred).await;
+    if !matches!(found, Err(TierError::FollowerBlocked { .. })) {
+        return found;
+    }
+    match preferred {
+        // The lower offset gives up fewer records, so its error is the one to report.
+        RestartFrom::LocalStart => search(shared, handle, leader, RestartFrom::LastTiered).await.or(found),
+        RestartFrom::LastTiered => search(shared, handle, leader, RestartFrom::LocalStart).await,
     }
 }
 
@@ -119,13 +153,20 @@ async fn search(
     let mut candidates = shared.metadata.segments(partition_id(handle));
     candidates.retain(|it| it.is_readable() && it.segment.contains(offset + -1));
     candidates.sort_by_key(|it| (Reverse(it.segment.end), it.segment.id));
+    let mut failure = TierError::NoSegment(offset + -1);
     for segment in candidates.iter().map(|it| &it.segment) {
         // The segment is a part of the leader's log if that has its last epoch up to its end.
         let last_epoch = segment.last_epoch();
         if !last_epoch.is_some() || leader.epoch_end(last_epoch).await?.is_some_and(|end| end >= segment.end)
         {
-            return Ok(Some(shared.storage.start_after(segment, log_start).await?));
+            match shared.storage.start_after(segment, log_start).await {
+                Err(RemoteError::Damaged(cause)) => {
+                    let remedy = remedy_for_lost_objects(&handle.name, offset);
+                    failure = TierError::FollowerBlocked { offset, cause, remedy };
+                }
+                start => return Ok(Some(start?)),
+            }
         }
     }
-    Err(TierError::NoSegment(offset + -1))
+    Err(failure)
 }

@@ -100,6 +100,8 @@ pub enum TierError {
          {index}` to see the two, and to decide"
     )]
     Conflict { topic: Arc<str>, index: i32 },
+    #[error("the follower needs the segment before offset {offset} to start there, but {cause}. {remedy}")]
+    FollowerBlocked { offset: Offset, cause: Arc<str>, remedy: String },
     #[error("its log is lost, and only the store can show where it ended")]
     LostLog,
     #[error("its log cannot be compared with the tier until the store and {METADATA_TOPIC} can be read")]
