@@ -12,8 +12,21 @@ pub enum Side {
     Tier,
 }
 
+/// Returns whether the log is only behind a tier whose last segment cannot be read. It can then only keep the tier.
+pub fn is_blocked(conflict: &RebuildConflict) -> bool {
+    conflict.tier_loss_segments < 0
+}
+
 /// Returns both logs and both choices.
 pub fn describe(conflict: &RebuildConflict, outline: &ExtendedRebuildOutline) -> Error {
+    if is_blocked(conflict) {
+        return anyhow!(
+            "its log ends at offset {}, and must continue after a segment that cannot be read. Put the objects back. \
+             Otherwise, with `--keep tier`, {}",
+            conflict.log_end_offset,
+            outcome(conflict, outline, Side::Tier)
+        );
+    }
     anyhow!(
         "it accepts no writes, because its log ends at offset {} and another in the store at offset {}. With `--keep \
          log`, {}. With `--keep tier`, {}",
@@ -44,9 +57,13 @@ pub fn outcome(conflict: &RebuildConflict, outline: &ExtendedRebuildOutline, sid
                 ),
                 false => "none of its own records".to_owned(),
             };
-            let mut text = format!(
-                "it gives up {lost}, aborts the store's open transactions, and continues at offset {tier_end}"
-            );
+            let transactions = match is_blocked(conflict) {
+                true => {
+                    "forgets its producers, counts their open transactions as committed if the objects return"
+                }
+                false => "aborts the store's open transactions",
+            };
+            let mut text = format!("it gives up {lost}, {transactions}, and continues at offset {tier_end}");
             let ExtendedRebuildOutline { log_start_offset: start, retained_offset: retained, .. } = *outline;
             if outline.hole_start_offset >= 0 {
                 let (first, last) = (outline.hole_start_offset, outline.hole_end_offset - 1);

@@ -147,8 +147,13 @@ async fn decide(
     let mut conflicts = Vec::new();
     for Planned { partition, outline, .. } in &plans {
         let Some(conflict) = &partition.conflict else { continue };
+        let is_blocked = conflict::is_blocked(conflict);
+        if is_blocked && side == Side::Log {
+            failures.check(&partition.name, Err::<(), _>(conflict::describe(conflict, outline)));
+            continue;
+        }
         warning!("{}: {}", partition.name, conflict::outcome(conflict, outline, side));
-        if side == Side::Log || partition.is_in_sync {
+        if side == Side::Log || partition.is_in_sync || is_blocked {
             conflicts.push((partition, conflict));
         } else {
             let obstacle = anyhow!(

@@ -1,5 +1,7 @@
 //! Shows an operator both sides of a conflict between a leader's log and the store's, and keeps the chosen one.
 //!
+//! A leader that is behind a tier whose last segment cannot be read is *blocked*. It has only one choice, the tier.
+//!
 //! Neither choice deletes records. Every step can be repeated, and the partition rejects writes until the last.
 
 use std::sync::Arc;
@@ -8,7 +10,7 @@ use std::time::Duration;
 use ottla_metadata::configs::ownership::given_up_name;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
-use ottla_tier::{Owner, Recovery, Relation, RemoteSegment};
+use ottla_tier::{Owner, Recovery, Relation, RemoteSegment, Source};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -24,6 +26,9 @@ use crate::broker::partition::PartitionHandle;
 
 /// How long a lease may take to expire, and the followers to truncate their logs.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The number of segments that [`Side::Log`] gives up, if a leader does not have that choice.
+const NO_CHOICE: i32 = -1;
 
 /// The log that an operator keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +50,8 @@ pub struct Conflict {
 
 /// Returns the conflict of a leader, if it has one.
 pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Conflict>, TierError> {
-    let epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
+    let awaited = handle.awaited_epoch();
+    let epoch = awaited.map_or_else(|| handle.check_leader_epoch(LeaderEpoch::NONE), Ok)?;
     if handle.mirror().is_some_and(|it| it.state.is_read_only()) {
         return Ok(None);
     }
@@ -55,8 +61,14 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     }
     let Findings { evidence, snapshot, listed, unlisted, failure, .. } =
         evidence::gather(shared, handle, epoch, true).await?;
-    if evidence.decide() != Recovery::Conflict {
-        return Ok(None);
+    match evidence.decide() {
+        Recovery::Conflict if awaited.is_none() => {}
+        Recovery::Continue(source) => {
+            let last = if source == Source::Catalog { listed } else { unlisted.map(|(last, _)| last) };
+            let last = last.expect("invariant: a source that is ahead has a segment");
+            return find_blocked(shared, handle, &snapshot, epoch, last).await;
+        }
+        _ => return Ok(None),
     }
     let (leader, log) = (snapshot.leader_log(epoch), &snapshot.local.log);
     let unlisted = unlisted.filter(|_| evidence.store != Relation::Agrees);
@@ -91,6 +103,28 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     Ok(Some(Conflict { outline, epoch, continuation, last, foreign }))
 }
 
+/// Returns the conflict of a leader that is behind the segment `last`, if that cannot be read.
+async fn find_blocked(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    epoch: LeaderEpoch,
+    last: Arc<RemoteSegment>,
+) -> Result<Option<Conflict>, TierError> {
+    let continuation = Continuation::plan(shared, handle, snapshot, epoch, &last).await?;
+    let log_end = snapshot.local.log.log_end;
+    let outline = RebuildConflict {
+        log_end_offset: log_end.0,
+        log_loss_offset: continuation.untiered.min(log_end).0,
+        tier_end_offset: last.end.0,
+        tier_loss_offset: last.start.0,
+        tier_loss_segments: NO_CHOICE,
+        takes_store: false,
+    };
+    let is_blocked = continuation.damage.is_some();
+    Ok(is_blocked.then_some(Conflict { outline, epoch, continuation, last, foreign: Vec::new() }))
+}
+
 /// Ends the conflict that an operator has `seen`. The caller holds the replica's turn.
 pub async fn keep(
     (shared, leases): (&Shared, &SharedLeases),
@@ -106,6 +140,9 @@ pub async fn keep(
     let changed =
         || TierError::Refused("its conflict has changed or ended; run the command again".to_owned());
     let conflict = find(shared, handle).await?.filter(is_seen).ok_or_else(changed)?;
+    if conflict.outline.tier_loss_segments == NO_CHOICE {
+        return unblock(shared, handle, side, conflict).await;
+    }
     let epoch = conflict.epoch;
     if side == Side::Tier {
         check_tier_can_be_kept(shared, handle, &conflict).await?;
@@ -128,11 +165,36 @@ pub async fn keep(
     end_conflict(shared, handle, epoch).await
 }
 
+/// Lets a blocked leader continue after the tier, as it would by itself with the last segment.
+async fn unblock(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    side: Side,
+    conflict: Conflict,
+) -> Result<(), TierError> {
+    if side == Side::Log {
+        let reason =
+            "its log is only behind the tier, whose offsets it must not use again; pass `--keep tier`";
+        return Err(TierError::Refused(reason.to_owned()));
+    }
+    shared.ownership.confirm().await?;
+    let mut continuation = conflict.continuation;
+    // The operator has seen it.
+    continuation.damage = None;
+    continuation.carry_out(shared, handle, Offset(conflict.outline.log_end_offset)).await?;
+    warn!(partition = %handle.name, segment = %conflict.last.id,
+        "continued without the producers of the tier's last segment on an operator's request");
+    Ok(())
+}
+
 async fn check_tier_can_be_kept(
     shared: &Shared,
     handle: &PartitionHandle,
     conflict: &Conflict,
 ) -> Result<(), TierError> {
+    if let Some(cause) = &conflict.continuation.damage {
+        return Err(TierError::Refused(format!("{cause}. Put the objects back, or pass `--keep log`")));
+    }
     let stored = conflict.last.last_epoch();
     if stored >= conflict.epoch {
         record_conflict(shared, handle, conflict.epoch, stored).await?;

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use ottla_commit_log::LocalStart;
+use ottla_commit_log::producer_state::encode_snapshot;
+use ottla_commit_log::{EpochEntry, LocalStart};
 use ottla_model::{LeaderEpoch, Offset};
-use ottla_tier::{LocalLog, RebuildPlan, RemoteSegment};
+use ottla_remote_log::RemoteError;
+use ottla_tier::{LocalLog, RebuildPlan, RemoteSegment, complete_epochs};
 use tracing::warn;
 
 use super::evidence;
@@ -20,6 +22,8 @@ pub struct Continuation {
     /// The log afterwards, and the segments of it that only the store has.
     pub log: LocalLog,
     pub unlisted: Vec<Arc<RemoteSegment>>,
+    /// Why the last segment cannot be read. The log then forgets its producers, which needs an operator's consent.
+    pub damage: Option<Arc<str>>,
 }
 
 impl Continuation {
@@ -32,7 +36,10 @@ impl Continuation {
         last: &Arc<RemoteSegment>,
     ) -> Result<Self, TierError> {
         let local = &snapshot.local.log;
-        let start = shared.storage.start_after(last, local.log_start).await?;
+        let (start, damage) = match shared.storage.start_after(last, local.log_start).await {
+            Err(RemoteError::Damaged(cause)) => (start_from_catalog(snapshot, last), Some(cause)),
+            start => (start?, None),
+        };
         let epochs = start.epochs.iter().filter(|it| it.start_offset < last.end);
         let epochs: Vec<_> = epochs.map(|it| (it.epoch, it.start_offset)).collect();
         if epochs.iter().any(|(it, _)| *it > last.last_epoch()) {
@@ -55,16 +62,20 @@ impl Continuation {
         {
             stored = segment.end;
         }
-        Ok(Self { epoch, start, untiered: stored.min(divergence), log, unlisted })
+        Ok(Self { epoch, start, untiered: stored.min(divergence), log, unlisted, damage })
     }
 
-    /// Fails unless the log still ends at `log_end`, and the leader has not appended.
+    /// Fails unless there is no [`Self::damage`], the log still ends at `log_end`, and the leader has not appended.
     pub async fn carry_out(
         self,
         shared: &Shared,
         handle: &PartitionHandle,
         log_end: Offset,
     ) -> Result<(), TierError> {
+        if let Some(cause) = self.damage {
+            let (topic, index) = (handle.name.topic.clone(), handle.name.partition);
+            return Err(TierError::LeaderBlocked { topic, index, cause });
+        }
         let Self { epoch, start, untiered, .. } = self;
         let tier_end = start.offset;
         handle
@@ -75,4 +86,13 @@ impl Continuation {
             "the leader's log lacks records that are in the tier; continuing after the tier");
         Ok(())
     }
+}
+
+/// Returns the start after `last` as far as the catalog knows it: with the leader epochs, but without producers.
+fn start_from_catalog(snapshot: &Snapshot, last: &RemoteSegment) -> LocalStart {
+    let log_start = snapshot.local.log.log_start;
+    let log = LocalLog { log_start, segments: Vec::new(), log_end: last.end, epochs: last.epochs.clone() };
+    let epochs = complete_epochs(&snapshot.listed.segments, &log).unwrap_or(log.epochs);
+    let epochs = epochs.into_iter().map(|(epoch, start_offset)| EpochEntry { epoch, start_offset }).collect();
+    LocalStart { log_start, offset: last.end, epochs, producer_snapshot: encode_snapshot(&[]).into() }
 }

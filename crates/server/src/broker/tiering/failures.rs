@@ -48,6 +48,7 @@ impl Failures {
             TierError::Storage(_)
             | TierError::Damaged(_)
             | TierError::Hole { .. }
+            | TierError::LeaderBlocked { .. }
             | TierError::Conflict { .. } => Duration::ZERO,
             _ => Timer::TierFailure.or(REPORT_AFTER),
         };

@@ -48,6 +48,10 @@ pub async fn plan(
     handle: &PartitionHandle,
     lowered: Option<Offset>,
 ) -> Result<Rebuild, TierError> {
+    if handle.awaited_epoch().is_some() {
+        let conflict = conflict::find(shared, handle).await?.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        return plan_after(shared, handle, conflict).await;
+    }
     let (id, epoch) = (partition_id(handle), handle.check_leader_epoch(LeaderEpoch::NONE)?);
     shared.metadata.catch_up(id, Instant::now()).await?;
     let listed = shared.metadata.segments(id).into_iter().filter(|it| it.state != SegmentState::CopyStarted);

@@ -102,6 +102,11 @@ pub enum TierError {
     Conflict { topic: Arc<str>, index: i32 },
     #[error("the follower needs the segment before offset {offset} to start there, but {cause}. {remedy}")]
     FollowerBlocked { offset: Offset, cause: Arc<str>, remedy: String },
+    #[error(
+        "the leader must continue after the tier's last segment, but {cause}. Put the objects back, or run `ottla tier \
+         rebuild {topic}:{index} --keep tier` to continue without them"
+    )]
+    LeaderBlocked { topic: Arc<str>, index: i32, cause: Arc<str> },
     #[error("its log is lost, and only the store can show where it ended")]
     LostLog,
     #[error("its log cannot be compared with the tier until the store and {METADATA_TOPIC} can be read")]

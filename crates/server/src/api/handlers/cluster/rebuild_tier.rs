@@ -99,7 +99,9 @@ async fn run(
             tiering.keep(handle, side, &conflict.ok_or(ErrorCode::InvalidRequest)?).await.map(|()| None)
         }
         (LOWER, None) => Err(ErrorCode::InvalidRequest.into()),
-        _ if handle.leadership().leads => tiering.plan_rebuild(handle, lowered).await.map(Some),
+        _ if handle.leadership().leads || handle.awaited_epoch().is_some() => {
+            tiering.plan_rebuild(handle, lowered).await.map(Some)
+        }
         _ => Ok(None),
     }
 }
