@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_commit_log::RealDisk;
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
 use ottla_poll::pause;
@@ -132,7 +133,7 @@ impl Cluster {
         }
     }
 
-    fn config(&self, node: usize) -> ServerConfig {
+    pub fn config(&self, node: usize) -> ServerConfig {
         let (controller, client) = self.ports[node - 1];
         let list = |entry: &dyn Fn(usize, u16) -> String| {
             let entries = self.ports.iter().enumerate().map(|(index, (port, _))| entry(index + 1, *port));
@@ -194,6 +195,11 @@ impl Cluster {
 
     pub async fn stop(&mut self, node: usize) {
         self.nodes[node - 1].take().expect("the node is running").stop().await;
+    }
+
+    /// Stops the running nodes together, so that none waits for a successor.
+    pub async fn stop_all(&mut self) {
+        join_all(self.nodes.iter_mut().filter_map(Option::take).map(RunningNode::stop)).await;
     }
 
     pub async fn launch(&mut self, node: usize) {

@@ -2,7 +2,10 @@
 
 mod backups;
 mod evidence;
+mod lost_objects;
+mod metadata;
 mod ownership;
+mod returns;
 mod transfers;
 
 use std::sync::Arc;
