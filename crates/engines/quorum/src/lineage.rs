@@ -107,7 +107,15 @@ impl Lineage {
 
     /// Fails unless the leader of `epoch` may make this replica give up its records from `offset` on.
     pub fn check_removal(&self, offset: Offset, epoch: LeaderEpoch, log: &Log) -> Result<(), OtherLineage> {
-        let is_recovery = epoch.0 - log.latest_epoch().map_or(0, |it| it.epoch.0) >= EPOCHS_SKIPPED / 2;
-        if offset < self.committed && !is_recovery { Err(OtherLineage(offset)) } else { Ok(()) }
+        if offset < self.committed && !follows_recovery(epoch, log) {
+            Err(OtherLineage(offset))
+        } else {
+            Ok(())
+        }
     }
+}
+
+/// Returns whether a quorum has been recovered between the last record of `log` and `epoch`.
+pub(crate) fn follows_recovery(epoch: LeaderEpoch, log: &Log) -> bool {
+    epoch.0 - log.latest_epoch().map_or(0, |it| it.epoch.0) >= EPOCHS_SKIPPED / 2
 }

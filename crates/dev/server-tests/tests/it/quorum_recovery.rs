@@ -1,12 +1,14 @@
 //! The recovery of a lost quorum on a simulated disk: what it appends, what it rejects, and a crash at every step.
+//! In a cluster: what the other nodes keep.
 
 use std::path::Path;
 
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file, write_file_atomically};
 use ottla_commit_log::names::{LOG, offset_file};
-use ottla_commit_log::{Disk, SimDisk};
+use ottla_commit_log::{Disk, RealDisk, SimDisk};
 use ottla_metadata::features::{METADATA_VERSION, MetadataVersion};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_protocol::api::scrub::{ACTION_LIST_KEPT, KEPT_RECORDS, ScrubDamage, ScrubRequest};
 use ottla_protocol::records::metadata::{
     BeginTransactionRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
     RegisterControllerRecord, TopicRecord,
@@ -18,8 +20,11 @@ use ottla_server::quorum::batches::{self, ControlData};
 use ottla_server::quorum::snapshot::{self, SnapshotHead, SnapshotId};
 use ottla_server::storage::{self, Recovered, Recovery, RecoveryError};
 
+use crate::cluster::{Cluster, Voters};
+use crate::exactly_once::connect;
 use crate::quorum::{CLUSTER, id};
 use crate::quorum_crash::{DIR, Node};
+use crate::tiering_state::send;
 
 const COPY: &str = "/copy";
 const NOW: Millis = Millis(1_795_364_503_039);
@@ -259,4 +264,50 @@ fn rejected_recovery_writes_nothing() {
     check(&disk, None, "valid batches follow it");
     recover(&disk, Some(COPY)).unwrap();
     assert_eq!(start(&disk).1, "a b c");
+}
+
+/// Returns a stopped cluster, a node that has missed the creation of the topic `missed`, and one that has not.
+async fn cluster_with_a_shorter_log() -> (Cluster, usize, usize) {
+    let mut cluster = Cluster::start(3, Voters::Dynamic, "controller.quorum.fetch.timeout.ms=10000\n").await;
+    let ahead = cluster.active().await;
+    let behind = ahead % 3 + 1;
+    cluster.stop(behind).await;
+    cluster.create_topic(ahead, "missed").await;
+    cluster.stop_all().await;
+    (cluster, behind, ahead)
+}
+
+async fn recover_and_start(cluster: &mut Cluster, recovered: usize, other: usize) {
+    let config = cluster.config(recovered);
+    Recovery::plan(&RealDisk, &config, None).unwrap().apply(NOW).unwrap();
+    cluster.launch(recovered).await;
+    cluster.launch(other).await;
+}
+
+async fn kept_files(cluster: &Cluster, node: usize) -> Vec<ScrubDamage> {
+    let request = ScrubRequest { action: ACTION_LIST_KEPT, topics: None, ..Default::default() };
+    send(&mut connect(cluster, node).await, &request).await.damage
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_keeps_aside_the_committed_metadata_that_a_recovery_has_given_up() {
+    let (mut cluster, behind, ahead) = cluster_with_a_shorter_log().await;
+    recover_and_start(&mut cluster, behind, ahead).await;
+    cluster.stop(ahead).await;
+    cluster.launch(ahead).await;
+    assert!(cluster.node(ahead).node.image().topics.by_name("missed").is_none());
+    let kept = kept_files(&cluster, ahead).await;
+    let [file] = &kept[..] else { panic!("{kept:?}") };
+    assert_eq!((&*file.topic, &*file.kind), ("__cluster_metadata", KEPT_RECORDS));
+    assert!(std::fs::read(&*file.file).unwrap().windows(6).any(|bytes| bytes == b"missed"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_is_behind_the_recovered_log_keeps_nothing_aside() {
+    let (mut cluster, behind, ahead) = cluster_with_a_shorter_log().await;
+    recover_and_start(&mut cluster, ahead, behind).await;
+    assert!(cluster.node(behind).node.image().topics.by_name("missed").is_some());
+    assert_eq!(kept_files(&cluster, behind).await, []);
+    cluster.stop_all().await;
 }

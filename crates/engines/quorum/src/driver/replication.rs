@@ -15,7 +15,7 @@ use ottla_raft::{
 
 use super::{Driver, Installed, QuorumError, prune_snapshots, read_log};
 use crate::committed::{FollowerBatch, read_batches};
-use crate::lineage::OtherLineage;
+use crate::lineage::{OtherLineage, follows_recovery};
 use crate::log_check;
 use crate::record::LogRecord;
 use crate::reply::Reply;
@@ -141,12 +141,19 @@ impl<R: LogRecord> Driver<R> {
         let Some(Download { id, path, file, content: Some(content) }) = self.download.take() else {
             unreachable!("the state machine completes a snapshot only after its last chunk")
         };
+        // A snapshot does not show which records a recovery has given up. Only a comparison with its leader does.
+        let is_unknown =
+            follows_recovery(id.epoch, &self.log) && !self.lineage.is_confirmed(self.raft.epoch());
+        let keeps_log = R::CHECKS_LINEAGE && (is_unknown || id.end < self.lineage.committed);
         self.check_snapshot(id, &content.records)?;
         file.sync().during("sync", || path.clone())?;
         let named = self.directory.join(id.file_name());
         self.disk.rename(&path, &named).during("rename", || path.clone())?;
         self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
         log_check::prepare_truncation(&*self.disk, &self.directory, id.end)?;
+        if keeps_log {
+            self.log.set_aside_from(Offset::ZERO, now.wall)?;
+        }
         self.log.truncate_fully_and_start_at(id.end, now.wall)?;
         let others = prune_snapshots(&*self.disk, &self.log)?.into_iter().map(id_of);
         // A longer seed would be the newest snapshot at the next start.
@@ -193,6 +200,10 @@ impl<R: LogRecord> Driver<R> {
         self.give_up_from(offset)?;
         tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the quorum's log to match the leader");
         log_check::prepare_truncation(&*self.disk, &self.directory, offset)?;
+        // A recovery may give up committed records, also some that this replica does not know to be committed.
+        if R::CHECKS_LINEAGE && follows_recovery(self.raft.epoch(), &self.log) {
+            self.log.set_aside_from(offset, now.wall)?;
+        }
         self.log.truncate_to(offset, now.wall)?;
         // Otherwise a power loss could mix old batches with new ones, which would look like corruption.
         self.sync(SyncKind::Commit)?;
@@ -299,14 +310,18 @@ impl<R: LogRecord> Driver<R> {
 mod tests {
     use std::path::Path;
 
+    use ottla_commit_log::names::DAMAGED;
     use ottla_commit_log::{Disk, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
     use ottla_model::{LeaderEpoch, Millis, NodeId, Uuid};
-    use ottla_protocol::records::metadata::MetadataRecord;
+    use ottla_protocol::records::metadata::{MetadataRecord, NoOpRecord};
     use ottla_raft::{Address, Identity, RaftConfig, ReplicaKey, VoterSet};
 
     use super::*;
+    use crate::batches::metadata_batch;
     use crate::snapshot::SnapshotHead;
-    use crate::{DriverOptions, KRAFT_VERSIONS};
+    use crate::{DriverOptions, EPOCHS_SKIPPED, KRAFT_VERSIONS};
+
+    const DIRECTORY: &str = "/data/__cluster_metadata-0";
 
     fn open(disk: &SimDisk) -> Driver<MetadataRecord> {
         let files = FileCache::new(Arc::new(disk.clone()), 100);
@@ -321,33 +336,54 @@ mod tests {
         Driver::open(options, Now::at(1)).unwrap().0
     }
 
+    /// Installs an empty snapshot as if it had been fetched.
+    fn install(driver: &mut Driver<MetadataRecord>, disk: &SimDisk, id: SnapshotId) {
+        let path = driver.directory.join(id.part_file_name());
+        disk.rename(&write_snapshot(disk, id), &path).unwrap();
+        let (file, content) =
+            (disk.open(&path, OpenMode::ReadWrite).unwrap(), snapshot::read(disk, &path).ok());
+        driver.download = Some(Download { id, path, file, content });
+        let snapshot = LogPosition { offset: id.end, epoch: id.epoch };
+        let piece = SnapshotPiece { snapshot, position: 0, progress: SnapshotProgress::Complete };
+        driver.install(Now::at(2), piece).unwrap();
+    }
+
+    fn write_snapshot(disk: &SimDisk, id: SnapshotId) -> PathBuf {
+        let head =
+            SnapshotHead { id, last_contained_log_timestamp: Millis(1), kraft_version: 1, voters: None };
+        snapshot::write(disk, Path::new(DIRECTORY), head, Millis(1), std::iter::empty()).unwrap()
+    }
+
+    #[test]
+    fn log_that_a_snapshot_replaces_is_kept_aside_only_after_a_recovery() {
+        for (epoch, kept_count) in [(2, 0), (1 + EPOCHS_SKIPPED, 1)] {
+            let disk = SimDisk::new();
+            let mut driver = open(&disk);
+            let record = MetadataRecord::from(NoOpRecord::default()).encode(0).unwrap();
+            let batch = metadata_batch(Offset::ZERO, LeaderEpoch(1), Millis(1), &[record]);
+            driver.take(Now::at(1), read_batches(batch).unwrap().into_iter()).unwrap();
+            install(&mut driver, &disk, SnapshotId { end: Offset(9), epoch: LeaderEpoch(epoch) });
+            let files = disk.list(Path::new(DIRECTORY)).unwrap();
+            assert_eq!(files.iter().filter(|it| it.name.ends_with(DAMAGED)).count(), kept_count, "{epoch}");
+            drop(driver);
+            assert_eq!(open(&disk).log.log_start_offset(), Offset(9));
+        }
+    }
+
     /// No replica can resume from a snapshot that ends below the log start offset, yet a leader would treat it as its
     /// oldest.
     #[test]
     fn fetched_snapshot_replaces_all_older_ones() {
         let disk = SimDisk::new();
-        let directory = Path::new("/data/__cluster_metadata-0");
         let [old, new] = [5, 9].map(|end| SnapshotId { end: Offset(end), epoch: LeaderEpoch(1) });
-        let write = |id| {
-            let head =
-                SnapshotHead { id, last_contained_log_timestamp: Millis(1), kraft_version: 1, voters: None };
-            snapshot::write(&disk, directory, head, Millis(1), std::iter::empty()).unwrap()
-        };
-        let list = || snapshot::list(&disk, directory).unwrap();
+        let list = || snapshot::list(&disk, Path::new(DIRECTORY)).unwrap();
         let mut driver = open(&disk);
-        write(old);
-        let path = directory.join(new.part_file_name());
-        disk.rename(&write(new), &path).unwrap();
-        let (file, content) =
-            (disk.open(&path, OpenMode::ReadWrite).unwrap(), snapshot::read(&disk, &path).ok());
-        driver.download = Some(Download { id: new, path, file, content });
-        let snapshot = LogPosition { offset: new.end, epoch: new.epoch };
-        let piece = SnapshotPiece { snapshot, position: 0, progress: SnapshotProgress::Complete };
-        driver.install(Now::at(2), piece).unwrap();
+        write_snapshot(&disk, old);
+        install(&mut driver, &disk, new);
         assert_eq!(list(), [new]);
         drop(driver);
         // The state after a crash just before the log is restarted.
-        write(old);
+        write_snapshot(&disk, old);
         open(&disk);
         assert_eq!(list(), [new]);
     }
