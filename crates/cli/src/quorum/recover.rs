@@ -27,7 +27,7 @@ pub struct Args {
     /// Adopt the metadata log in this copy of another node's log directory [default: keep the node's own]
     #[arg(long, value_name = "LOG-DIR")]
     from: Option<PathBuf>,
-    /// Print where the metadata log ends, and change nothing. This works on brokers too
+    /// Print where the metadata log ends and how many topics it has, and change nothing. This works on brokers too
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -48,7 +48,8 @@ pub fn run(args: &Args, format: Format) -> Result<()> {
         if let Some(damage) = &recovery.damage {
             warning!("{damage}. The records from there on are not counted");
         }
-        return print(&["node", "last_epoch", "log_end_offset"], position.into(), format);
+        let values = position.into_iter().chain([recovery.topic_count().into()]).collect();
+        return print(&["node", "last_epoch", "log_end_offset", "topics"], values, format);
     }
     recovery.check()?;
     reject_running_voters(&recovery, &config)?;

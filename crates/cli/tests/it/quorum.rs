@@ -123,6 +123,7 @@ fn recover_rejects_running_nodes_and_turns_a_static_quorum_into_one_voter() {
     let position = shell("ottla quorum recover p --dry-run --output json -b unused").stdout;
     let position: serde_json::Value = serde_json::from_slice(&position).unwrap();
     assert!(position["last_epoch"] == 1 && position["log_end_offset"].as_i64() > Some(3), "{position}");
+    assert!(position["topics"].is_u64(), "{position}");
     rejects("--yes", 1, "voter 2 responds");
     drop(other);
     rejects("", 2, "pass --yes");

@@ -179,6 +179,11 @@ impl<'a> Recovery<'a> {
         })
     }
 
+    /// Returns the number of topics in the log that will be adopted, including the internal ones.
+    pub fn topic_count(&self) -> usize {
+        self.image.topics.iter().count()
+    }
+
     /// Returns the error with which [`Self::apply`] would reject the node or the log.
     pub fn check(&self) -> Result<(), RecoveryError> {
         self.voter()?;

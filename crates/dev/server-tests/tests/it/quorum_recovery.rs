@@ -148,6 +148,13 @@ fn recovery_is_repeated_after_a_crash_at_any_step_and_keeps_the_old_log() {
 }
 
 #[test]
+fn plan_counts_the_topics_of_the_log_to_adopt() {
+    let count =
+        |from: Option<&str>| Recovery::plan(&disk(), &config(), from.map(Path::new)).unwrap().topic_count();
+    assert_eq!([None, Some(COPY)].map(count), [5, 3]);
+}
+
+#[test]
 fn snapshot_that_is_ahead_of_its_log_replaces_it() {
     let disk = disk();
     put_snapshot(&disk, (40, 5), &[version(), topic("a"), topic("z")]);
