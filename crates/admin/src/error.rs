@@ -165,6 +165,9 @@ pub enum Error {
         /// The number of other replicas that wait for the moves of these partitions.
         held_back: usize,
     },
+    /// Replicas cannot be removed, because repairs may need them. The text names them, and the remedy.
+    #[error("{0}")]
+    NeededForRepair(String),
     /// Another client has cancelled the retirement of this broker.
     #[error("the retirement of broker {0} has been cancelled")]
     RetirementCancelled(i32),

@@ -4,17 +4,23 @@ pub mod file;
 pub mod log_dirs;
 pub mod progress;
 pub mod rebalance;
+pub mod repairs;
 pub mod throttle;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_client::Admin;
 use ottla_client::admin::{OngoingReassignment, PartitionResults, ReplicationFactorChange};
 use ottla_client::metadata::Metadata;
 use ottla_model::{NodeId, TopicPartition};
 
+use self::repairs::Obstacles;
 use crate::selection::{self, Selection, ids};
 use crate::{Error, Result};
+
+/// The time that a broker has to report its repairs.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The replicas of each partition, with the preferred leader first.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
@@ -56,7 +62,29 @@ fn sources(moving: &OngoingReassignment) -> Vec<i32> {
 }
 
 /// Starts reassigning partitions to the given replicas.
+///
+/// # Errors
+/// [`Error::NeededForRepair`] if that would remove a replica which a repair may need. No reassignment starts then.
 pub async fn start(
+    admin: &Admin,
+    target: &Assignment,
+    change: ReplicationFactorChange,
+) -> Result<PartitionResults> {
+    let metadata = admin.metadata().await?;
+    let removal = |(of, kept): (&TopicPartition, &Vec<i32>)| {
+        let replicas = metadata.partition(&of.topic, of.partition).into_iter().flat_map(|it| &it.replicas);
+        (of.clone(), replicas.copied().filter(|id| !kept.contains(&id.0)).collect())
+    };
+    let removals = target.iter().map(removal).collect();
+    let obstacles = Obstacles::find(admin.client(), &removals, REPORT_TIMEOUT).await?;
+    if !obstacles.is_empty() {
+        return Err(Error::NeededForRepair(obstacles.to_string()));
+    }
+    force(admin, target, change).await
+}
+
+/// As [`start`], also if a repair waits for a replica that is removed.
+pub async fn force(
     admin: &Admin,
     target: &Assignment,
     change: ReplicationFactorChange,

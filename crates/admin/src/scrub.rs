@@ -60,6 +60,12 @@ impl Replicas {
         self
     }
 
+    /// Leaves out the nodes that are fenced or not registered.
+    pub fn on_live_nodes(mut self, metadata: &Metadata) -> Self {
+        self.nodes.retain(|id| metadata.brokers.contains_key(id));
+        self
+    }
+
     fn request(&self, action: i8) -> ScrubRequest {
         ScrubRequest { action, topics: self.topics.clone(), ..Default::default() }
     }

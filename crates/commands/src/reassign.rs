@@ -61,6 +61,9 @@ pub enum Action {
         /// Wait until all reassignments have finished
         #[arg(short, long)]
         wait: bool,
+        /// Also remove a replica that a repair waits for, which may have the only intact copy of some records
+        #[arg(long)]
+        force: bool,
     },
     /// List the reassignments in progress, with the bytes that are left to copy
     List,
@@ -122,7 +125,7 @@ pub fn run(args: Args) -> Result<()> {
             rebalance.replication = replication.map(usize::from);
             print_json(&file::to_json(&rebalance.plan(&reassign::before(current, &ongoing))?, None))
         }
-        Action::Execute { plan, rollback, throttle, wait } => {
+        Action::Execute { plan, rollback, throttle, wait, force } => {
             let target = read(&plan)?;
             let ongoing = admin.list_partition_reassignments(None).await?;
             let before =
@@ -139,7 +142,10 @@ pub fn run(args: Args) -> Result<()> {
                         .apply(&admin, rate)
                         .await?;
                 }
-                anyhow::Ok(reassign::start(&admin, &target, ReplicationFactorChange::Allowed).await?)
+                anyhow::Ok(match force {
+                    true => reassign::force(&admin, &target, ReplicationFactorChange::Allowed).await?,
+                    false => reassign::start(&admin, &target, ReplicationFactorChange::Allowed).await?,
+                })
             };
             let started = started.await;
             let any_started = started.as_ref().is_ok_and(|results| results.values().any(Result::is_ok));

@@ -13,6 +13,7 @@ use ottla_protocol::api::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
 use super::requests::{self, Operation, RESOURCES_MAX};
+use crate::reassign::repairs::{Obstacle, Obstacles};
 
 /// What became of an action.
 #[derive(Clone, Debug)]
@@ -128,7 +129,15 @@ impl Sender<'_> {
     async fn reassign(self, actions: &[&Action]) -> Result<Vec<Outcome>> {
         let Self { admin, timeout, .. } = self;
         let now = self.read_again(actions).await?;
-        let changes: BTreeMap<_, _> = actions.iter().filter_map(|action| change(action, &now)).collect();
+        let mut changes: BTreeMap<_, _> = actions.iter().filter_map(|action| change(action, &now)).collect();
+        let removals = actions.iter().filter_map(|action| match action {
+            Action::Reassign(it) if changes.contains_key(&it.partition) => {
+                Some((it.partition.clone(), it.removing().collect()))
+            }
+            _ => None,
+        });
+        let Obstacles(mut obstacles) = Obstacles::find(admin.client(), &removals.collect(), timeout).await?;
+        changes.retain(|of, _| !obstacles.contains_key(of));
         let mut results = PartitionResults::new();
         if !changes.is_empty() {
             let send = |factor| {
@@ -141,8 +150,13 @@ impl Sender<'_> {
                 results => results?,
             };
         }
-        let outcome = |action: &&Action| match partition_of(action).filter(|of| changes.contains_key(of)) {
-            Some(of) => results.remove(of).unwrap_or_else(|| Err(requests::no_result())).into(),
+        let outcome = |action: &&Action| match partition_of(action) {
+            Some(of) if changes.contains_key(of) => {
+                results.remove(of).unwrap_or_else(|| Err(requests::no_result())).into()
+            }
+            Some(of) => {
+                obstacles.remove(of).map_or(Outcome::Skipped, |it| Outcome::Failed(rejection(of, it)))
+            }
             None => Outcome::Skipped,
         };
         Ok(actions.iter().map(outcome).collect())
@@ -162,6 +176,17 @@ impl Sender<'_> {
             Snapshot::new(&Default::default(), &requests::call(admin, witness, request, timeout).await?);
         now.add_reassignments(&reassignments);
         Ok(now)
+    }
+}
+
+/// Returns the error of a move that a repair prevents. The balancer pauses the partition, unless the error is transient.
+fn rejection(of: &TopicPartition, obstacle: Obstacle) -> Error {
+    match obstacle {
+        Obstacle::Unknown(_, error) => error,
+        awaited => {
+            let text = Obstacles([(of.clone(), awaited)].into()).to_string();
+            Error::broker(ErrorCode::PolicyViolation, Some(text))
+        }
     }
 }
 

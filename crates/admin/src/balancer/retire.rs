@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_balancer::{BalancerConfig, Mode, Plan, State, Status, Stranded};
+use ottla_balancer::{BalancerConfig, Mode, Plan, Snapshot, State, Status, Stranded};
 use ottla_client::Admin;
-use ottla_model::NodeId;
+use ottla_model::{NodeId, TopicPartition};
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +15,7 @@ use super::requests::{Operation, is_transient};
 use super::settings::{Configs, Edit, RETIRING, Settings};
 use super::snapshot::{self, Taken};
 use crate::error::list;
+use crate::reassign::repairs::{Obstacles, Removals};
 use crate::{Error, Result};
 
 /// The shortest time between two checks of the progress.
@@ -33,6 +34,8 @@ pub struct Retirement {
     pub plan: Plan,
     /// The partitions that the plan leaves out.
     pub stranded: Option<Stranded>,
+    /// The planned moves that wait for a repair.
+    pub awaited: Obstacles,
     /// What the brokers show of the balancer. Without a witness, only [`Self::wait`] can retire a broker.
     pub settings: Settings,
     overrides: Configs,
@@ -47,14 +50,22 @@ pub struct Progress {
     pub unlisted: usize,
     /// The partitions that cannot move now.
     pub stranded: Option<Stranded>,
+    /// The partitions whose moves wait for a repair. They are known only while no move is in progress.
+    pub awaited: Obstacles,
+    /// The number of their replicas on the brokers, without the stranded ones.
+    awaited_replicas: usize,
     /// The status of the loop.
     pub status: Status,
 }
 
 impl Progress {
     /// Returns the error if only stranded partitions are left, or only their moves are in progress. Those may be all
-    /// that `balancer.max.moves.per.broker` allows.
+    /// that `balancer.max.moves.per.broker` allows. Replicas that a repair waits for do not move either.
     fn dead_end(&self) -> Option<Error> {
+        let stranded_replicas = self.stranded.as_ref().map_or(0, |it| it.replicas);
+        if self.awaited_replicas > 0 && self.awaited_replicas + stranded_replicas == self.replicas {
+            return Some(Error::NeededForRepair(self.awaited.to_string()));
+        }
         let (stranded, moves) = (self.stranded.as_ref()?, &self.status.moves);
         let held_back = self.replicas - stranded.replicas;
         let is_blocked =
@@ -96,7 +107,8 @@ impl Retirement {
         config.retiring_brokers.extend(&brokers);
         let plan = ottla_balancer::check_retirement(&config, &snapshot)?;
         let stranded = Stranded::find(&snapshot, &brokers);
-        Ok(Self { brokers, plan, stranded, settings, overrides })
+        let awaited = find_awaited(admin, &removals(&snapshot, &brokers), timeout).await?;
+        Ok(Self { brokers, plan, stranded, awaited, settings, overrides })
     }
 
     /// Adds the brokers to `balancer.retiring.brokers`. Fails with [`Error::BalancerConfigsHidden`] if all brokers run
@@ -108,7 +120,8 @@ impl Retirement {
     /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
     /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run()).
     ///
-    /// Fails with [`Error::Stranded`] once partitions without a leader keep it from ending. The brokers stay retiring.
+    /// Fails with [`Error::Stranded`] once partitions without a leader keep it from ending, and with
+    /// [`Error::NeededForRepair`] once repairs do. The brokers stay retiring.
     pub async fn wait(&self, admin: &Admin, mut report: impl FnMut(Report)) -> Result<()> {
         let (mut driver, mut host) = (Driver::new(admin), Host::Trusted);
         let (mut replicas, mut active_at) = (usize::MAX, Instant::now());
@@ -164,7 +177,7 @@ impl Retirement {
             }
             let round = driver.round(&config, &mut |event| report(Report::Loop(event))).await?;
             round.require_permission()?;
-            (self.progress(&round.taken, round.status), round.is_finished)
+            (self.progress(admin, &round.taken, round.status).await?, round.is_finished)
         } else {
             let (config, taken) = (settings.config(&Configs::new())?, snapshot::take(admin, TIMEOUT).await?);
             let status = super::status(&settings, &config, &taken.snapshot);
@@ -174,7 +187,7 @@ impl Retirement {
             let has_other_work = !status.moves.is_empty() || status.moves_planned > 0;
             let is_clean =
                 ottla_balancer::is_idle(&resting, rates) && (status.state != State::Moving || has_other_work);
-            (self.progress(&taken, status), is_clean)
+            (self.progress(admin, &taken, status).await?, is_clean)
         };
         let is_empty = progress.replicas == 0;
         report(Report::Progress(progress.clone()));
@@ -194,13 +207,33 @@ impl Retirement {
         }
     }
 
-    fn progress(&self, taken: &Taken, status: Status) -> Progress {
+    async fn progress(&self, admin: &Admin, taken: &Taken, status: Status) -> Result<Progress> {
         let is_retiring = |id: &&NodeId| self.brokers.contains(id);
         let listed = taken.snapshot.partitions().flat_map(|(.., partition)| &partition.replicas);
         let unlisted = taken.unlisted.iter().filter(is_retiring).count();
         let stranded = Stranded::find(&taken.snapshot, &self.brokers);
-        Progress { replicas: listed.filter(is_retiring).count() + unlisted, unlisted, stranded, status }
+        let removals =
+            if status.moves.is_empty() { removals(&taken.snapshot, &self.brokers) } else { Removals::new() };
+        let awaited = find_awaited(admin, &removals, TIMEOUT).await?;
+        let awaited_replicas = awaited.0.keys().map(|of| removals[of].len()).sum();
+        let replicas = listed.filter(is_retiring).count() + unlisted;
+        Ok(Progress { replicas, unlisted, stranded, awaited, awaited_replicas, status })
     }
+}
+
+/// Returns the replicas that a retirement removes from the partitions that have a leader.
+fn removals(snapshot: &Snapshot, brokers: &BTreeSet<NodeId>) -> Removals {
+    let led = snapshot.partitions().filter(|(.., partition)| partition.leader.is_some());
+    led.map(|((_, index), topic, partition)| {
+        let removed = partition.replicas.iter().copied().filter(|id| brokers.contains(id));
+        (TopicPartition::new(topic.name.clone(), index), removed.collect())
+    })
+    .collect()
+}
+
+/// The loop checks each move itself, and repeats a check that has failed.
+async fn find_awaited(admin: &Admin, removals: &Removals, timeout: Duration) -> Result<Obstacles> {
+    Ok(Obstacles::find(admin.client(), removals, timeout).await?.only_awaited())
 }
 
 /// Returns what an operator can do about stranded partitions, first without a loss of records.

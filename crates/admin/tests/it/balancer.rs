@@ -1,6 +1,7 @@
 //! The balancer's loop and the maintenance of brokers, against clusters inside the test.
 
 mod maintenance;
+mod repairs;
 mod retire;
 mod rounds;
 

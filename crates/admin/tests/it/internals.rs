@@ -28,6 +28,7 @@ mod quorum;
 mod reassign {
     mod file;
     mod rebalance;
+    mod repairs;
 }
 mod scrub {
     mod findings;

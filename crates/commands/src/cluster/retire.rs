@@ -75,6 +75,9 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
             warning!("the retirement cannot finish by itself: {}", retire::remedy(stranded));
         }
     }
+    if !retirement.awaited.is_empty() {
+        warning!("some replicas stay for now: {}", retirement.awaited);
+    }
     let work = format!(
         "{}, {}",
         plural(retirement.plan.moves.len(), "move"),
