@@ -207,6 +207,30 @@ fn partition_that_lost_its_only_log_continues_after_its_tier_and_reports_the_unt
 }
 
 #[test]
+fn partition_that_lost_its_log_and_its_last_segment_recovers_with_the_commands_that_health_names() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::without_backup(store.path(), &[1]);
+    fs::remove_dir_all(cluster.directory(1, "orders-0")).unwrap();
+    let is_last = |path: &PathBuf| path.to_str().unwrap().contains("00000000000000000002-");
+    files(store.path()).into_keys().filter(is_last).for_each(|it| fs::remove_file(it).unwrap());
+    let await_advice = |cluster: &Cluster, command: &str| {
+        let health = || stdout(&run(&cluster.bootstrap(), "cluster health")).to_owned();
+        until_value(health, |it| it.contains(&format!("`ottla {command}`")));
+    };
+    cluster.launch(&[1]);
+    await_advice(&cluster, "tier rebuild orders:0 --keep tier");
+    remarks(&cluster.bootstrap(), "tier rebuild orders:0 --keep log --yes", 1, "Put the objects back");
+    remarks(&cluster.bootstrap(), "tier rebuild orders:0 --keep tier --yes", 0, "forgets its producers");
+    for command in ["scrub accept-loss orders:0", "records delete orders:0 --before 3"] {
+        await_advice(&cluster, command);
+        cluster.run(&format!("{command} --yes"));
+    }
+    cluster.run("cluster health --wait 60s");
+    cluster.produce("orders", "e");
+    assert_eq!(cluster.consume("orders"), "4:e");
+}
+
+#[test]
 fn default_of_compaction_in_the_file_leaves_the_tier_readable() {
     let store = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
