@@ -179,7 +179,7 @@ impl Sender<'_> {
     }
 }
 
-/// Returns the error of a move that a repair prevents. The balancer pauses the partition, unless the error is transient.
+/// Returns the error of a move that a repair prevents. The balancer pauses the partition unless it is transient.
 fn rejection(of: &TopicPartition, obstacle: Obstacle) -> Error {
     match obstacle {
         Obstacle::Unknown(_, error) => error,

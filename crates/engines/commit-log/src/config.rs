@@ -48,8 +48,8 @@ pub struct LogConfig {
     pub verify_age_ms: i64,
     /// Set for `remote.storage.enable`. The log start offset may then be below the first segment.
     pub tiering: Option<Tiering>,
-    /// Whether the log may have been tiered before (`remote.log.delete.on.disable`). Its log start offset is then stored
-    /// like a tiered log's, because the first segment would not show it once the log is tiered again.
+    /// Whether the log may have been tiered before (`remote.log.delete.on.disable`). Its log start offset is then
+    /// stored like a tiered log's, because the first segment would not show it once the log is tiered again.
     pub was_tiered: bool,
 }
 

@@ -114,7 +114,8 @@ pub struct RebuildConflict {
     /// The first offset of the leader's log that [`KEEP_TIER`] gives up. It is the end if there is none.
     pub log_loss_offset: i64,
     pub tier_end_offset: i64,
-    /// The first offset of the segments that [`KEEP_LOG`] gives up, and their number.
+    /// The first offset of the segments that [`KEEP_LOG`] gives up, and their number. That is -1 if only [`KEEP_TIER`]
+    /// is possible, because the log is just behind a tier whose last segment cannot be read.
     pub tier_loss_offset: i64,
     pub tier_loss_segments: i32,
     /// Whether either step also takes the store over from another copy of the cluster.

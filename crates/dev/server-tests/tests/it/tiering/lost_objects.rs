@@ -124,16 +124,13 @@ async fn store_that_cannot_be_listed_or_is_not_mounted_is_not_reported_as_incomp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn start_lists_a_complete_store_only_to_compare_its_log() {
-    let (node, _, store) = start(1, "").await;
+async fn complete_store_is_listed_once_for_a_scrub_and_never_for_a_round() {
+    let (node, mut client, store) = start(1, "log.scrub.interval.ms=-1\n").await;
     let listings = count_listings(&store, Outcome::Succeed);
-    let node = node.restart_in(environment(&store), || ()).await;
-    let mut client = node.client().await;
-    until_async(async || list(&mut client, -1).await == Ok(41)).await;
+    scrub(&mut client).await;
     write(&mut client, 0, 41..49).await;
     await_local_start(&mut client, 48).await;
-    // The comparison is repeated if the broker had not yet taken its lease.
-    assert!((1..=2).contains(&listings.load(Ordering::Relaxed)), "{listings:?}");
+    assert_eq!(listings.load(Ordering::Relaxed), 1);
     assert_eq!(problem(&node), None);
     node.running.stop().await;
 }
