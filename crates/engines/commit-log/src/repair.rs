@@ -13,18 +13,16 @@ mod source_batch;
 mod spool;
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use ottla_model::Offset;
 
-use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::{Reads, Window};
 use crate::integrity::inspection::{Inspection, Step};
 use crate::integrity::reporting_scan::Origin;
 use crate::scan::stamp;
-use crate::segment::{Boundary, Segment, holder};
+use crate::segment::{Boundary, holder};
 use crate::view::LogView;
 
 pub use loss::{Doubt, Loss, Outcomes};
@@ -109,16 +107,7 @@ impl Repair {
 
     /// Opens a closed segment again if its name still has a file of its size, which an operator may have restored.
     pub fn reopen(&self) {
-        let Origin { view, segment, .. } = &self.origin;
-        let is_synced = |next: &Arc<Segment>| {
-            (segment.base_offset + 1..=view.recovery_point()).contains(&next.base_offset)
-        };
-        let named = segment.log.disk().open(&segment.log.path(), OpenMode::Read).and_then(|file| file.len());
-        if view.shared.segments.load().iter().any(is_synced)
-            && named.is_ok_and(|len| len == segment.size_bytes())
-        {
-            segment.log.close();
-        }
+        self.origin.reopen();
     }
 
     /// Patches a range with its own bytes, if a read through the page cache finds them intact.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
+use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::Reads;
@@ -91,6 +92,20 @@ impl Origin {
             is_closed: next_base.is_some(),
             has_lost_files: false,
         })
+    }
+
+    /// Opens a closed segment again if its name still has a file of its size, which an operator may have restored.
+    pub fn reopen(&self) {
+        let Self { view, segment, .. } = self;
+        let is_synced = |next: &Arc<Segment>| {
+            (segment.base_offset + 1..=view.recovery_point()).contains(&next.base_offset)
+        };
+        let named = segment.log.disk().open(&segment.log.path(), OpenMode::Read).and_then(|file| file.len());
+        if view.shared.segments.load().iter().any(is_synced)
+            && named.is_ok_and(|len| len == segment.size_bytes())
+        {
+            segment.log.close();
+        }
     }
 }
 

@@ -112,6 +112,10 @@ impl ScrubJob {
         if self.is_done {
             self.indexes.mark_wrong(&self.scan);
             self.scan.record_compaction();
+            // The scrub has read the file with the segment's name, and a descriptor may still be that of a damaged one.
+            if !self.scan.origin.segment.has_damage() {
+                self.scan.origin.reopen();
+            }
         }
         self.record_progress();
         Ok(Some(self.scan.inspection.window.bytes_read - before))
