@@ -80,6 +80,8 @@ pub(crate) struct Listing {
     pub is_continued: bool,
     /// The logs that have been created, deleted or rewritten since the file was written.
     pub outdated: BTreeSet<TopicPartition>,
+    /// Whether `.ottla-checks.new` may exist.
+    pub has_new_logs: bool,
     /// The logs whose stored entries are from the exact listing of another directory, each with that directory.
     pub adopted: BTreeMap<TopicPartition, Weak<DirShared>>,
     /// The log directory of each log that another one has adopted.

@@ -40,4 +40,5 @@ pub(crate) mod directory;
 mod extra_segments;
 pub(crate) mod format;
 pub(crate) mod lost_logs;
+mod new_logs;
 pub(crate) mod store;

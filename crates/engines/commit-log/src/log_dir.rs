@@ -430,7 +430,7 @@ impl LogDir {
         let path = self.path().join(partition.to_string());
         let log = self.open_log(path, partition, topic_id, config, now)?;
         self.register(&log);
-        Ok(log)
+        self.shared.record_new_log(partition).map(|()| log)
     }
 
     /// Creates a future log (`-future`), the target of a partition's move into this directory. It has no readers and is
@@ -457,7 +457,7 @@ impl LogDir {
         self.sync()?;
         log.moved_to(path);
         self.register(log);
-        Ok(())
+        self.shared.record_new_log(log.partition())
     }
 
     /// Opens (or creates) `__cluster_metadata-0`: every batch is checked, as Kafka does.

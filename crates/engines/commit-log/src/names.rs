@@ -28,6 +28,8 @@ pub const REPLACEMENT: &str = ".replacement";
 pub const REPAIR_SPOOL: &str = ".repair.deleted";
 /// The list of what a log directory should contain.
 pub const CHECKS: &str = ".ottla-checks";
+/// The logs that have been created since that list was written.
+pub const NEW_LOGS: &str = ".ottla-checks.new";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its

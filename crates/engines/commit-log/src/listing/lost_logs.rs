@@ -32,6 +32,8 @@ pub struct Traces {
     pub futures: BTreeMap<TopicPartition, Option<Uuid>>,
     /// The logs of an exact listing.
     pub listed: Option<BTreeMap<TopicPartition, ListedTrace>>,
+    /// The logs that were created after that listing.
+    pub unlisted: BTreeSet<TopicPartition>,
     /// `None` if no broker has used the directory.
     pub high_watermarks: Option<OffsetCheckpoint>,
 }
@@ -74,7 +76,7 @@ impl LogDir {
         });
         let text = read_lossy(self.disk(), &self.path().join(REPLICATION_CHECKPOINT))?;
         let high_watermarks = text.map(|text| checkpoint::parse_offsets(&text).unwrap_or_default());
-        Ok(Traces { stored, futures, listed, high_watermarks })
+        Ok(Traces { stored, futures, listed, unlisted: self.shared.new_logs()?, high_watermarks })
     }
 
     /// Takes over the entry of a log that an operator has moved here from `source`, whose listing is exact. The
@@ -94,8 +96,8 @@ impl LogDir {
         write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path)
     }
 
-    /// Creates empty logs that are [replacements](crate::LogStatus::is_replacement) once they are loaded, each given as a
-    /// partition and its topic id.
+    /// Creates empty logs that are [replacements](crate::LogStatus::is_replacement) once they are loaded, each given as
+    /// a partition and its topic id.
     pub fn create_replacements(&self, logs: &[(TopicPartition, Uuid)]) -> Result<(), StorageError> {
         for (partition, topic_id) in logs {
             // The marker comes first, because a directory without it would pass for an empty log.

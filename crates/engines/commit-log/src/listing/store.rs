@@ -120,6 +120,7 @@ impl DirShared {
         (listing.is_closed, listing.is_withdrawn) = (shutdown.is_some(), file.run.is_none());
         // A new log is listed once it has its topic id.
         listing.outdated.retain(|it| !file.logs.contains_key(it) && self.logs.lock().contains_key(it));
+        self.forget_new_logs(&mut listing)?;
         for (log, count, has_swap) in marked {
             let (dir, mut state) = (self.path.join(log.partition.to_string()), log.integrity.state.lock());
             let markers = &mut state.markers;

@@ -67,7 +67,8 @@ enum Fate {
     Listed(usize, Offset),
     /// This directory has a high watermark for it.
     Checkpointed(usize, Offset),
-    /// The directory that the metadata names has been replaced, emptied or given up. This one takes the log.
+    /// The directory that the metadata names has been replaced, emptied or given up, or has had the log only
+    /// briefly. This one takes the log.
     Displaced(usize),
     /// The metadata names no directory, and this one has never been used. A restore begins so.
     Unassigned(usize),
@@ -229,6 +230,7 @@ impl Reconciler {
             return emptiest.map_or(Fate::Present, |(at, _)| Fate::Displaced(*at));
         }
         let fate_in = |(at, traces): &(usize, Traces)| match (&traces.listed, &traces.high_watermarks) {
+            _ if traces.unlisted.contains(name) => Some(Fate::Displaced(*at)),
             (Some(_), _) => None,
             (None, Some(ends)) => {
                 ends.get(name).filter(|end| **end > Offset::ZERO).map(|end| Fate::Checkpointed(*at, *end))

@@ -429,3 +429,20 @@ fn partly_restored_segment_commits_no_aborted_record() {
         assert!(offsets(&log).range(..=end).all(|it| offsets(&intact).contains(it)), "{name}");
     }
 }
+
+#[test]
+fn log_that_the_listing_lacks_yet_leaves_a_trace_until_it_is_listed() {
+    let (disk, dir, _log) = running(&settings());
+    let name = ottla_model::TopicPartition::new("new", 0);
+    let _new = dir.create_log(&name, ottla_model::Uuid([7; 16]), settings(), NOW).unwrap();
+    let traces = |disk: SimDisk, has_claim| {
+        let dir = open_dir(disk, DIR);
+        dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim });
+        let traces = dir.traces().unwrap();
+        (traces.listed.unwrap().contains_key(&name), traces.unlisted.contains(&name))
+    };
+    assert_eq!(traces(disk.kill(), true), (false, true));
+    assert_eq!(traces(disk.kill(), false), (false, false));
+    dir.checkpoint_checks().unwrap();
+    assert_eq!(traces(disk.kill(), true), (true, false));
+}

@@ -1,0 +1,47 @@
+//! The logs that have been created since the listing was written, which takes up to a second.
+//!
+//! Without them, a start after a kill could not tell a log that is lost from one that was never created. Their names
+//! are appended to `.ottla-checks.new` without a sync, so the file counts only if the page cache was kept.
+
+use std::collections::BTreeSet;
+
+use ottla_model::TopicPartition;
+
+use crate::dir_shared::{DirShared, Listing};
+use crate::disk::OpenMode;
+use crate::error::{IoContext, StorageError, unless_disk_full};
+use crate::names::{self, NEW_LOGS};
+use crate::segment::remove_if_there;
+use crate::text_file::read_lossy;
+
+impl DirShared {
+    /// Records a log that has just been registered, unless the listing already has it.
+    pub(crate) fn record_new_log(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        let (mut listing, path) = (self.listing.lock(), self.path.join(NEW_LOGS));
+        if !listing.outdated.contains(partition) {
+            return Ok(());
+        }
+        listing.has_new_logs = true;
+        let append = || {
+            let file = self.context.files.disk().open(&path, OpenMode::Create)?;
+            file.write_all_at(format!("{partition}\n").as_bytes(), file.len()?)
+        };
+        unless_disk_full(append().during("write", || path.clone()))
+    }
+
+    /// Returns the logs that the previous process has created after its last listing, as far as that is known.
+    pub(crate) fn new_logs(&self) -> Result<BTreeSet<TopicPartition>, StorageError> {
+        let text = read_lossy(self.context.files.disk(), &self.path.join(NEW_LOGS))?;
+        self.listing.lock().has_new_logs |= text.is_some();
+        let text = text.filter(|_| self.run.get().is_some_and(|run| run.has_claim)).unwrap_or_default();
+        Ok(text.lines().filter_map(names::parse_topic_partition).collect())
+    }
+
+    /// Removes the file once the listing has all logs.
+    pub(super) fn forget_new_logs(&self, listing: &mut Listing) -> Result<(), StorageError> {
+        if !listing.outdated.is_empty() || !std::mem::take(&mut listing.has_new_logs) {
+            return Ok(());
+        }
+        remove_if_there(self.context.files.disk(), &self.path.join(NEW_LOGS))
+    }
+}
