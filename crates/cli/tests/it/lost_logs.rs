@@ -1,6 +1,12 @@
 //! A partition whose last logs are lost waits for an operator, and no other partition does.
 
+use ottla_client::blocking::block_on;
+use ottla_client::{Client, ClientConfig, Target};
+use ottla_model::NodeId;
 use ottla_poll::until;
+use ottla_protocol::api::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 
 use crate::commands::{self, produce, remarks};
 use crate::damage::{await_problem, restart_with_two_dirs};
@@ -163,6 +169,29 @@ fn topic_that_a_broker_has_never_created_costs_it_no_eligibility() {
     cluster.await_log(4, "listening on");
     assert!(!cluster.log(4).contains("logs have lost records"));
     until(|| has_leader(&cluster));
+}
+
+#[test]
+fn partition_still_waits_after_its_replaced_logs_have_moved_to_another_directory() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a", "b"]);
+    assert!(cluster.stop(5) && cluster.stop(4));
+    cluster.shell("rm -r [ab]4/t-0");
+    start_with_new_disks(&mut cluster, &[], &BROKERS);
+    await_problem(&cluster, "committed records of t-0 may be lost");
+    cluster.shell("if [ -d a4/t-0 ]; then echo b4; else echo a4; fi > 4.target");
+    let target = std::fs::read_to_string(cluster.path(4, "target")).unwrap();
+    let target = cluster.path(4, "target").with_file_name(target.trim()).display().to_string();
+    let partition = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
+    let dirs = vec![AlterReplicaLogDir { path: target.into(), topics: vec![partition] }];
+    let client = Client::new(&ClientConfig::new(&cluster.bootstrap())).unwrap();
+    let response =
+        block_on(client.call(Target::Node(NodeId(4)), AlterReplicaLogDirsRequest { dirs })).unwrap();
+    assert_eq!(response.results[0].partitions[0].error_code, 0);
+    cluster.await_log(4, "log directory move completed");
+    assert!(cluster.stop(4));
+    start_with_new_disks(&mut cluster, &[], &[4]);
+    await_problem(&cluster, "committed records of t-0 may be lost");
+    assert!(!has_leader(&cluster));
 }
 
 #[test]

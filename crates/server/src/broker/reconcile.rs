@@ -463,7 +463,9 @@ impl Reconciler {
         log.increment_log_start(old.log_start_offset());
         // Sync before deleting the old log, whose records may already be durable.
         let synced = log_dirs::sync(&mut log);
-        let promoted = synced.and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
+        let promoted = synced
+            .and_then(|()| log.inherit_lost_end(&old))
+            .and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
         let current = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
             detach_kept_files(dir, &handle.name);
@@ -645,8 +647,8 @@ impl LogReplacer for Mutex<Reconciler> {
     }
 }
 
-/// Renames the logs' directories in one batch. The files are deleted after `file.delete.delay.ms`, except those that are
-/// kept aside for a topic that still exists.
+/// Renames the logs' directories in one batch. The files are deleted after `file.delete.delay.ms`, except those that
+/// are kept aside for a topic that still exists.
 fn delete_logs(image: &MetadataImage, dir: &BrokerDir, mut logs: Vec<Log>) {
     let is_deleted = |log: &Log| log.topic_id().is_some_and(|id| image.topics.by_id(id).is_none());
     for log in logs.extract_if(.., |log| !is_deleted(log) && !detach_kept_files(&dir.dir, log.partition())) {

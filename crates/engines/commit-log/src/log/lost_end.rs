@@ -184,8 +184,8 @@ impl Log {
         self.add_lost_range(lost.end, Proof::Loss, now)
     }
 
-    /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what followed
-    /// its end. After an error the log is offline.
+    /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what
+    /// followed its end. After an error the log is offline.
     pub fn stop_at_unknown_end(&mut self, now: Millis) -> Result<(), StorageError> {
         // A crash has come between the range and the removal of the marker.
         if self.check_end_is_known().is_err() {
@@ -233,6 +233,13 @@ impl Log {
         marker.create(self.files().disk(), self.path())?;
         self.set_replacement(marker);
         Ok(())
+    }
+
+    /// Makes this future log report what its `source` has lost, because a move does not bring those records back.
+    pub fn inherit_lost_end(&mut self, source: &Self) -> Result<(), StorageError> {
+        let reached = source.lost_end().map_or(Offset::ZERO, |lost| lost.end);
+        self.integrity.state.lock().lost_end = reached;
+        if source.is_replacement() { self.mark_as_replacement(reached) } else { Ok(()) }
     }
 
     pub(super) fn set_replacement(&self, marker: ReplacementMarker) {
