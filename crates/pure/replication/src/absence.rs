@@ -18,8 +18,10 @@ pub struct Absence {
 /// A fetch response for a compacted log, and the state of the follower that has received it.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactedResponse {
-    /// Whether committed offsets after the follower's end lack their records.
+    /// Whether offsets after the follower's end lack their records.
     pub is_thinned: bool,
+    /// Whether the leader's high watermark is after the follower's end. It can be too low after a restart.
+    pub is_behind: bool,
     pub is_log_empty: bool,
     /// Whether the follower's metadata has it in the ISR or in the ELR.
     pub is_eligible: bool,
@@ -49,7 +51,8 @@ impl Absence {
         if !response.is_thinned || is_copying {
             CatchUp::Append
         } else if response.is_eligible {
-            CatchUp::AwaitMetadata
+            // The new records of a mirror can have gaps too.
+            if response.is_behind { CatchUp::AwaitMetadata } else { CatchUp::Append }
         } else if self.since.is_some_and(|since| now - since < limit_ms) {
             CatchUp::Append
         } else {
@@ -64,6 +67,7 @@ mod tests {
 
     const THINNED: CompactedResponse = CompactedResponse {
         is_thinned: true,
+        is_behind: false,
         is_log_empty: false,
         is_eligible: false,
         delete_retention_ms: 1000,
@@ -84,10 +88,12 @@ mod tests {
 
     #[test]
     fn follower_with_old_metadata_does_not_pass_removed_records() {
+        let in_sync = CompactedResponse { is_eligible: true, ..THINNED };
         assert_eq!(
-            first_step(None, CompactedResponse { is_eligible: true, ..THINNED }),
+            first_step(None, CompactedResponse { is_behind: true, ..in_sync }),
             CatchUp::AwaitMetadata
         );
+        assert_eq!(first_step(None, in_sync), CatchUp::Append);
     }
 
     #[test]

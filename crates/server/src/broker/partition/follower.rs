@@ -141,12 +141,11 @@ impl Partition {
         let mut next = self.log.log_end_offset();
         let is_thinned = |batch: &Batch| {
             let (header, expected) = (&batch.header, mem::replace(&mut next, batch.header.next_offset()));
-            let lacks_records =
-                header.base_offset > expected || header.record_count <= header.last_offset_delta;
-            lacks_records && expected < replicated.high_watermark
+            header.base_offset > expected || header.record_count <= header.last_offset_delta
         };
         let response = CompactedResponse {
             is_thinned: replicated.batches.iter().any(is_thinned),
+            is_behind: self.log.log_end_offset() < replicated.high_watermark,
             is_log_empty: self.log.size_bytes() == 0,
             is_eligible: self.is_eligible || self.is_in_sync(),
             delete_retention_ms: self.log.config().delete_retention_ms,
