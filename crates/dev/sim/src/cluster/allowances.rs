@@ -15,11 +15,13 @@ pub enum Allowance {
     Deletion,
     /// A record of a compacted topic is missing, and is aborted, a tombstone, or has a later one with its key.
     Compaction,
-    /// A record without `fsync` is missing after a power failure has taken its last copy.
+    /// A record without `fsync` is missing after a power failure has taken its last copy. So does a kill before the
+    /// next sync of a segment whose file has been replaced.
     PowerFailure,
     /// A record is missing after an unclean election that an operator or the topic's config has allowed.
     UncleanElection,
-    /// A record is missing at an offset that an operator has given up, or has an outcome that the operator let be guessed.
+    /// A record is missing at an offset that an operator has given up, or has an outcome that the operator let be
+    /// guessed.
     AcceptedLoss,
     /// A record is missing or aborted after a failover, before which the mirror had not made it readable.
     Failover,

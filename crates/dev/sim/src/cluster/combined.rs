@@ -226,6 +226,10 @@ impl Run<'_, Combined> {
                     .or_else(|| balancer::unsettled(&state.balancer, state.image.as_ref()?))
             })?;
         }
+        if plan.has(Part::LostObjects) {
+            // A scrub lists only a store that the broker has confirmed.
+            self.await_store()?;
+        }
         self.complete(remedies::scrub_all)?;
         // Reading makes the brokers notice losses, so their health comes first.
         self.complete(remedies::check_health)?;

@@ -42,9 +42,9 @@ pub fn unsettled_replica(world: &World, state: &mut Combined) -> Option<String> 
             };
             // The coordinators keep writing to their topics, and only their transactions must end.
             let is_busy = partition.topic.starts_with("__") || !state.data.contains(&partition);
-            if committed != end && !is_busy {
-                return Some(obstacle());
-            } else if stable != committed && !state.history.may_stall(&[partition.topic, STATE_TOPIC]) {
+            if committed != end && !is_busy
+                || stable != committed && !state.history.may_stall(&[partition.topic, STATE_TOPIC])
+            {
                 return Some(obstacle());
             }
         }
@@ -182,9 +182,18 @@ fn skip_lost_object(state: &mut Combined, partition: Partition, position: i64) -
 /// Checks that the cluster's health has named the partition of each loss without consent.
 pub fn check_silence(state: &Combined) -> Result<(), String> {
     let mut unreported = state.history.causes.unreported.iter();
-    let Some((partition, (cause, symptom))) =
-        unreported.find(|(partition, _)| !state.named.contains(partition))
-    else {
+    // The report of a lost object ends when its records are deleted.
+    let is_deleted = |partition: Partition| {
+        let start = state.log_starts.get(&partition).copied().unwrap_or(0);
+        state
+            .history
+            .causes
+            .losses_of(partition)
+            .all(|it| it.cause != Cause::LostObject || it.offsets.end <= start)
+    };
+    let Some((partition, (cause, symptom))) = unreported.find(|(partition, (cause, _))| {
+        !(state.named.contains(partition) || *cause == Cause::LostObject && is_deleted(**partition))
+    }) else {
         return Ok(());
     };
     Err(format!("silent loss by {cause:?} in {partition}: {symptom}"))

@@ -19,7 +19,7 @@ use ottla_model::TopicPartition;
 
 use super::configs::POWER_FAILURES;
 use super::copies::{Copy, SegmentFile};
-use super::harms::{Harm, Mark};
+use super::harms::{Harm, Mark, Replaced};
 use super::plan::Part;
 use super::state::Combined;
 use crate::cluster::findings::Event;
@@ -263,7 +263,11 @@ pub fn restore(world: &mut World, state: &mut Combined, random: &mut Random) -> 
     host.may_find_damage = true;
     state.doubtful.insert(id);
     state.harms.touch(id, partition, Cause::Damage);
-
+    if let Some(copy) = Copy::of(host, partition).filter(|_| host.is_up())
+        && copy.segments.last().is_some_and(|active| active.path == path)
+    {
+        state.replaced.entry((id, path.clone())).or_insert(Replaced { partition, end: copy.end() });
+    }
     let synced = host.disk.sync_dir(path.parent()?);
     world.note(format!("{} of host {id} is replaced by an intact copy", path.display()));
     synced.ok()

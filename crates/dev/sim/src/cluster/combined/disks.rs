@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_commit_log::disk::CrashImage;
 
 use super::copies::Copy;
-use super::harms::{Harm, Mark};
+use super::harms::{Harm, Mark, Replaced};
 use super::plan::Part;
 use super::state::Combined;
 use crate::cluster::history::Cause;
@@ -42,11 +42,53 @@ pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]
         };
         state.doubtful.insert(id);
         state.kept_files.retain(|(of, _), _| *of != id);
+        state.has_lost_disk |= matches!(change, Change::Replace(_) | Change::GiveUp(_));
         record(host, state, cause, before, &after);
     }
     for partition in state.all_partitions() {
         state.reassess(world, partition);
     }
+}
+
+/// Records what the exit of a broker has taken from the active segments that were replaced under it. Until their next
+/// sync, later appends are in a file without a name, which an exit takes as a power failure would.
+pub fn follow_replaced_files(world: &mut World, state: &mut Combined) {
+    for ((id, path), Replaced { partition, end }) in state.replaced.clone() {
+        let host = &mut world.hosts[id as usize - 1];
+        if host.is_up() {
+            let handle = host
+                .node()
+                .and_then(|it| it.broker().partitions.by_name(partition.topic, partition.index).ok());
+            if handle.is_some_and(|it| it.view().recovery_point().0 > end) {
+                state.replaced.remove(&(id, path));
+            }
+            continue;
+        }
+        state.replaced.remove(&(id, path.clone()));
+        let Some(copy) = Copy::of(host, partition).filter(|_| !is_fsync(state, partition)) else { continue };
+        let Some(at) = copy.segments.iter().position(|it| it.path == path) else { continue };
+        let stored = copy.segments[at].batches.last().map_or(end, |batch| batch.offsets.end);
+        let committed = state.harms.committed.get(&partition).copied().unwrap_or(0);
+        let written = state.history.causes.log_end(partition).max(committed) + 1;
+        if copy.segments.get(at + 1).is_some_and(|next| next.base_offset == stored) {
+            continue;
+        }
+        host.may_find_damage = true;
+        state.harms.add(Harm {
+            host: id,
+            partition,
+            offsets: stored..written.max(copy.end()),
+            cause: Cause::PowerFailure,
+            epochs: copy.epochs(),
+            tiered_end: 0,
+            mark: Mark::End { has_started: false },
+        });
+        state.reassess(world, partition);
+    }
+}
+
+fn is_fsync(state: &Combined, partition: Partition) -> bool {
+    state.plan.has(Part::NodeFsync) || state.has_feature(partition, Part::Fsync)
 }
 
 fn apply(host: &mut Host, change: Change) {
@@ -85,9 +127,7 @@ fn record(
             }
         };
         host.may_find_damage = true;
-        if cause == Cause::PowerFailure
-            && (state.plan.has(Part::NodeFsync) || state.has_feature(partition, Part::Fsync))
-        {
+        if cause == Cause::PowerFailure && is_fsync(state, partition) {
             continue;
         }
         // The journal may have had more than the segments.

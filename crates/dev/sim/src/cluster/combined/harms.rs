@@ -45,6 +45,14 @@ pub struct Harm {
     pub mark: Mark,
 }
 
+/// A segment whose file has been replaced while its broker may append to it.
+#[derive(Clone, Copy, Debug)]
+pub struct Replaced {
+    pub partition: Partition,
+    /// The offset after the last batch of the new file.
+    pub end: i64,
+}
+
 /// How to tell that a harm has not healed.
 #[derive(Debug)]
 pub enum Mark {

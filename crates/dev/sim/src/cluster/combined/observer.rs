@@ -18,10 +18,10 @@ use ottla_model::{NodeId, Offset};
 use ottla_rpc::RpcNetwork;
 use ottla_server::broker::partition::PartitionHandle;
 
-use super::balancer;
 use super::copies::parse_dir;
 use super::plan::Part;
 use super::state::Combined;
+use super::{balancer, disks};
 use crate::cluster::allowances::Allowance;
 use crate::cluster::client::Client;
 use crate::cluster::findings::Event;
@@ -42,6 +42,7 @@ pub fn observe(world: &mut World, state: &mut Combined) {
     let crashes = world.crashes - state.history.findings.events.get(Event::Crash);
     state.history.findings.events.count(Event::Crash, crashes);
     follow_starts(world, state);
+    disks::follow_replaced_files(world, state);
     follow_metadata(world, state);
     if world.now_ms.is_multiple_of(REPLICAS_EVERY_MS) {
         observe_replicas(world, state);

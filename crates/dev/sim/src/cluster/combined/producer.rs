@@ -110,11 +110,10 @@ impl Session {
     pub fn check_rejection(&self, batch: &Batch, violation: String) {
         let mut state = self.state();
 
-        if state.history.excuses(&[batch.partition.topic], &violation) {
-        } else if state.history.causes.producer_expiry_ms.is_some() {
+        if state.history.causes.producer_expiry_ms.is_some() {
             state.history.allow(Allowance::Expiry);
         } else {
-            state.history.fail(violation);
+            state.history.fail_unless_lost(&[batch.partition.topic], violation);
         }
     }
 }

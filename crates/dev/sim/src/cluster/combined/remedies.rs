@@ -12,8 +12,8 @@ use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
 use ottla_protocol::api::diagnose::ExtendedDiagnoseRequest;
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::api::rebuild_tier::{
-    ExtendedRebuildOutline, ExtendedRebuildPartition, ExtendedRebuildTierRequest, KEEP_LOG, PREVIEW,
-    REGISTER, RebuildConflict,
+    ExtendedRebuildOutline, ExtendedRebuildPartition, ExtendedRebuildTierRequest, KEEP_LOG, KEEP_TIER,
+    PREVIEW, REGISTER, RebuildConflict,
 };
 use ottla_protocol::api::scrub::{
     ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_OPEN_END, STATE_LOST,
@@ -55,9 +55,7 @@ pub async fn attend(mut session: Session) {
         }
         let leaderless = leaderless(&session.state());
         for partition in leaderless.into_iter().filter(|_| is_impatient) {
-            if session.state().harms.is_touched(partition)
-                || session.state().history.causes.has_lost(partition)
-            {
+            if may_need_election(&session.state(), partition) {
                 elect_unclean(&mut session, partition).await;
             }
         }
@@ -66,6 +64,39 @@ pub async fn attend(mut session: Session) {
             if may_need_rebuild(&session.state(), partition) {
                 rebuild(&mut session, partition).await;
             }
+            unblock_followers(&mut session, partition).await;
+        }
+    }
+}
+
+/// Returns whether a fault explains that a partition needs an unclean election. A broker with a new disk cannot know
+/// that the partition has had no records.
+fn may_need_election(state: &Combined, partition: Partition) -> bool {
+    let causes = &state.history.causes;
+    state.harms.is_touched(partition)
+        || causes.has_lost(partition)
+        || state.has_lost_disk && causes.log_end(partition) == 0
+}
+
+/// Deletes the records that a follower waits for, if the store has lost them and the follower names that remedy.
+async fn unblock_followers(session: &mut Session, partition: Partition) {
+    let followers = {
+        let state = session.state();
+        let has_lost = state.history.causes.losses_of(partition).any(|it| it.cause == Cause::LostObject);
+        let known = state.registration(partition).filter(|it| has_lost && it.has_leader());
+        Vec::from_iter(
+            known.iter().flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)).map(|id| id.0)),
+        )
+    };
+    for id in followers {
+        let request = DescribeTieringRequest { topics: None, problems_only: true };
+        let topics = session.client.ask_private(id, &request).await.map(|it| it.topics).unwrap_or_default();
+        let remedy = format!("records delete {}:{} --before ", partition.topic, partition.index);
+        let offset_in = |problem: &str| problem.split_once(&remedy)?.1.split('`').next()?.parse::<i64>().ok();
+        let mut problems = topics.iter().flat_map(|it| &it.partitions).filter_map(|it| it.problem.as_deref());
+        if let Some(offset) = problems.find_map(offset_in) {
+            session.state().named.insert(partition);
+            delete_below(session, partition, offset).await;
         }
     }
 }
@@ -196,7 +227,13 @@ async fn rebuild(session: &mut Session, partition: Partition) -> Option<()> {
         session.state().named.insert(partition);
         session.state().history.add_loss(partition, conflict.tier_loss_offset..i64::MAX, Cause::AcceptedLoss);
         session.state().history.causes.guessed.push((partition, 0..conflict.tier_loss_offset));
-        rebuild_step(session, partition, KEEP_LOG, Some(conflict)).await?;
+        // A leader that is behind a lost segment can only continue after it.
+        let step = if conflict.tier_loss_segments < 0 { KEEP_TIER } else { KEEP_LOG };
+        if step == KEEP_TIER {
+            session.state().history.add_loss(partition, 0..i64::MAX, Cause::AcceptedLoss);
+            session.state().history.causes.guessed.push((partition, 0..i64::MAX));
+        }
+        rebuild_step(session, partition, step, Some(conflict)).await?;
         session.count(Event::DecidedConflict);
     } else if plan.segments > 0 {
         rebuild_step(session, partition, REGISTER, None).await?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +14,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::balancer::SharedLog;
 use super::configs::OFFSET_EXPIRY_MS;
-use super::copies::Copy;
 use super::groups::deliveries::Deliveries;
 use super::groups::ownership::{ConsumerStatus, Ownership};
-use super::harms::Harms;
+use super::harms::{Harms, Replaced};
 use super::manifests::Manifests;
 use super::plan::{Part, Plan};
 use crate::cluster::allowances::Allowance;
@@ -56,10 +56,14 @@ pub struct Combined {
     pub open_elections: Vec<(usize, i32)>,
     /// The hosts that may have lost the claim to have all their records.
     pub doubtful: BTreeSet<i32>,
+    /// Whether a log directory has been replaced or given up.
+    pub has_lost_disk: bool,
     /// The hosts whose nodes have not completed their start.
     pub starting: BTreeSet<i32>,
     /// The files that are kept aside, by host and inode, each with its partition and its last offset.
     pub kept_files: BTreeMap<(i32, u64), (Partition, i64)>,
+    /// The segments that have been replaced under a running broker and not synced since, by host and path.
+    pub replaced: BTreeMap<(i32, PathBuf), Replaced>,
     /// How far the clients' wall clock is ahead.
     pub clock_shift_ms: i64,
     /// The most that any host's wall clock has been ahead.
