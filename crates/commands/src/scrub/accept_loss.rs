@@ -1,4 +1,4 @@
-//! `ottla scrub accept-loss`: shows the lost offsets of one partition or of all, and gives them up after a confirmation.
+//! `ottla scrub accept-loss`: shows the lost offsets of partitions, and gives them up after a confirmation.
 
 use std::{io, slice};
 
@@ -25,8 +25,8 @@ pub struct Args {
     /// Give up the lost offsets of all partitions, including those of internal topics
     #[arg(long, conflicts_with = "topic")]
     all: bool,
-    /// Also give up ranges that are waiting, although a replica or an object store that is down may have them, and guess
-    /// the outcome of a transaction that nothing shows
+    /// Also give up ranges that are waiting, although a replica or an object store that is down may have them, and
+    /// guess the outcome of a transaction that nothing shows
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -111,8 +111,8 @@ impl<'a> PartitionChange<'a> {
         self.without(id)
     }
 
-    /// Removes a replica from the ELR, because its broker may have recreated it empty. Without the ELR feature, the last
-    /// member of the ISR becomes the [`doubted`] one instead.
+    /// Removes a replica from the ELR, because its broker may have recreated it empty. Without the ELR feature, the
+    /// last member of the ISR becomes the [`doubted`] one instead.
     pub fn recreated(self, replica: NodeId) -> Self {
         let is_last = self.isr == [replica] && self.replicas.len() > 1 && !self.partition.has_leader();
         if is_last && !self.state.elr_enabled() {

@@ -39,8 +39,8 @@ impl Log {
     /// Truncates the log at `offset` or at its first segment, and keeps the removed batches aside. An election can give
     /// up their offsets, but this may be the last copy of the records.
     ///
-    /// Errors: [`StorageError::Full`] if there is no room to keep them; the log is then unchanged. After any other error
-    /// the log is offline.
+    /// Errors: [`StorageError::Full`] if there is no room to keep them; the log is then unchanged. After any other
+    /// error the log is offline.
     pub fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.truncate(offset.max(self.local_start_offset()), Removed::KeptAside, now)
     }

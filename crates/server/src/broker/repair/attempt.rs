@@ -12,6 +12,7 @@ use ottla_commit_log::{
     RepairStatus, SourceBatch, StorageError,
 };
 use ottla_model::{LeaderEpoch, NodeId, Offset};
+use ottla_record::control::TransactionResult;
 use ottla_replication::repair::{
     Choice, Consent, DamagedRange, Fill, FillOutcome, Offered, RangeKind, RangeRepair, Reply, Rule, Source,
 };
@@ -170,7 +171,8 @@ impl<'a> Attempt<'a> {
             }
             let Some(lost) = run_long_here(|| swap(self.handle, rewritten))? else { return Ok(false) };
             for Doubt { offsets, guess, .. } in &doubts {
-                error!(partition = %self.handle.name, offsets = %show(offsets), ?guess,
+                let is_committed = *guess == TransactionResult::Commit;
+                error!(partition = %self.handle.name, offsets = %show(offsets), is_committed,
                     "guessed the outcome of a transaction at an operator's request");
             }
             for loss in &lost {
