@@ -184,6 +184,7 @@ fn partition_still_waits_after_its_replaced_logs_have_moved_to_another_directory
     let partition = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
     let dirs = vec![AlterReplicaLogDir { path: target.into(), topics: vec![partition] }];
     let client = Client::new(&ClientConfig::new(&cluster.bootstrap())).unwrap();
+    block_on(client.updated_metadata_within(client.api_timeout())).unwrap();
     let response =
         block_on(client.call(Target::Node(NodeId(4)), AlterReplicaLogDirsRequest { dirs })).unwrap();
     assert_eq!(response.results[0].partitions[0].error_code, 0);

@@ -401,9 +401,11 @@ fn lost_disk_waits_for_a_missing_store_and_then_continues_after_the_tier() {
     cluster.start_degraded("its log is lost, and only the store can show where it ended");
     fs::remove_dir(&store).unwrap();
     fs::rename(&away, &store).unwrap();
+    until(|| stdout(&run(&cluster.bootstrap(), "cluster health")).contains("orders-0 has lost offset 3"));
+    cluster.run("scrub accept-loss orders:0 --yes");
     cluster.produce("orders", "x");
     cluster.rebuild("");
-    assert_eq!(cluster.consume("orders"), "0:a 1:b 2:c 3:x");
+    assert_eq!(cluster.consume("orders"), "0:a 1:b 2:c 4:x");
 }
 
 /// Returns a stopped cluster whose log and tier metadata end at offset 4, although its store has the offsets up to 5.

@@ -176,7 +176,10 @@ impl Reconciler {
         if is_listed && (is_only || !known.has_leader()) && (is_tiered || !has_complete_source) {
             substitutes.listed.push((name.clone(), topic_id));
         }
-        if is_only && !is_tiered && !has_complete_source {
+        // The listing of a clean shutdown has the very end, so the replica can continue after it.
+        let is_end_known =
+            is_listed && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
+        if is_only && (!is_tiered || is_end_known) && !has_complete_source {
             substitutes.unlisted.extend((!is_listed).then_some((name, topic_id, reached.max(Offset(1)))));
         } else if is_decisive(known, node_id) && !has_complete_source && !matches!(fate, Fate::Unassigned(_))
         {
