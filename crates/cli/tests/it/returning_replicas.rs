@@ -2,50 +2,8 @@
 
 use ottla_poll::until;
 
-use crate::commands::{json, produce};
+use crate::commands::json;
 use crate::processes::{BROKERS, Cluster};
-
-/// Deletes the key `a` and changes `b` while broker 5 is down, and waits until the leader has `compacted` records.
-/// Returns the cluster with broker 5 as the leader.
-fn return_after_compaction(delete_retention_ms: i64, compacted: &str) -> Cluster {
-    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
-    cluster.run("configs set broker default log.cleaner.backoff.ms=20");
-    cluster.run(&format!(
-        "topics create c --assignment 4:5 --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
-         --config segment.ms=1 --config max.compaction.lag.ms=1 --config delete.retention.ms={delete_retention_ms}"
-    ));
-    let write = |cluster: &Cluster, key: &str, value: &str| {
-        produce(
-            &cluster.bootstrap(),
-            "produce c --json",
-            &format!("{{\"key\":\"{key}\",\"value\":{value}}}\n"),
-        );
-    };
-    write(&cluster, "a", "1");
-    assert!(cluster.stop(5));
-    [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(&cluster, key, value));
-    until(|| {
-        write(&cluster, "z", "1");
-        cluster.run("consume c --until-end -f %k").trim_end_matches('z') == compacted
-    });
-    cluster.launch(&[5]);
-    until(|| cluster.passes("cluster health"));
-    assert!(cluster.stop(4));
-    cluster
-}
-
-#[test]
-fn follower_fetches_its_log_again_if_it_may_have_missed_a_tombstone() {
-    let cluster = return_after_compaction(0, "b");
-    assert_eq!(cluster.run("consume c --until-end -f %k").trim_end_matches('z'), "b");
-    until(|| json(&cluster.bootstrap(), "scrub status")["kept_files"].as_array().unwrap().is_empty());
-}
-
-#[test]
-fn follower_keeps_its_log_after_a_short_absence() {
-    let cluster = return_after_compaction(3_600_000, "ab");
-    assert!(!cluster.log(5).contains("fetching the whole log again"));
-}
 
 #[test]
 fn removed_replica_leaves_its_kept_files_until_the_topic_is_deleted() {

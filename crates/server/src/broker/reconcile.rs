@@ -516,9 +516,9 @@ impl Reconciler {
         let mirror = settings.mirror.as_ref().map(|it| Arc::new(it.of_partition(handle.name.partition)));
         let (recovery, elr) = (registration.leader_recovery_state, registration.elr.clone());
         let clean_elections = registration.clean_elections;
-        let departure = registration.departures.time(self.broker.node_id);
+
         handle.run_blocking(move |partition| {
-            (partition.clean_elections, partition.absence.since) = (clean_elections, departure);
+            partition.clean_elections = clean_elections;
             partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());

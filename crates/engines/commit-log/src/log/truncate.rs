@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset};
+use ottla_model::{Millis, Monotonic, Offset};
 
 use super::{Log, StagedBatches};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
@@ -78,26 +78,6 @@ impl Log {
             removed.and_then(|()| unless_disk_full(self.dir.lower_log_start(self.partition(), offset)));
         let result = lowered.and_then(|()| self.restart_at(offset, offset, now));
         self.or_offline(result)
-    }
-
-    /// Empties the log at its start, so that a follower in `epoch` fetches it again. The segments are kept aside as an
-    /// [outdated copy](crate::KeptFile::outdated_in). After an error the log is offline.
-    pub fn restart_beside_copy(&mut self, epoch: LeaderEpoch, now: Millis) -> Result<(), StorageError> {
-        self.write_staged()?;
-        let start = self.log_start_offset();
-        let mut keep_all = || {
-            self.announce(Change::End(Offset::ZERO))?;
-            self.prepare_truncation(start)?;
-            let mut end = self.log_end_offset();
-            // Highest first: a crash in between leaves a log without holes.
-            self.segments.iter().rev().try_for_each(|segment| {
-                let offsets = segment.base_offset..std::mem::replace(&mut end, segment.base_offset);
-                self.dir.keep_outdated(segment, &offsets, epoch)
-            })
-        };
-        let kept = keep_all();
-        self.or_offline(kept)?;
-        self.truncate_fully_and_start_at(start, now)
     }
 
     /// Returns the end of the batches and of the damaged ranges of `segment` that are below `offset`.

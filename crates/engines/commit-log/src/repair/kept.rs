@@ -2,16 +2,15 @@
 //!
 //! Those of a log are named `<first offset>.<last offset>.<number>.damaged`, and the bytes of a range that an operator
 //! has given up `<first offset>.damaged`. An empty one only records that its offsets are gone. The range `0.-1` stands
-//! for unknown offsets. A segment of an outdated copy has `outdated-<leader epoch>` before its number.
+//! for unknown offsets.
 //!
-//! Nothing reads these files. Only an operator, the log start offset or the topic's deletion removes one, except that
-//! an outdated copy goes once the replica is in sync again.
+//! Nothing reads these files. Only an operator, the log start offset or the topic's deletion removes one.
 
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
+use ottla_model::{Millis, Offset, TopicPartition};
 use tracing::warn;
 
 use super::loss::copy_bytes;
@@ -22,8 +21,6 @@ use crate::log_dir::LogDir;
 use crate::names::{self, DAMAGED, offset_file};
 use crate::segment::{Segment, remove_if_there};
 
-/// The tag of a segment that a replica has set aside to fetch its log again.
-const OUTDATED: &str = "outdated-";
 const JOURNAL: &str = "journal";
 
 /// A file that is kept aside.
@@ -34,14 +31,6 @@ pub struct KeptFile {
     pub records: Option<(TopicPartition, Range<Offset>)>,
     pub bytes: u64,
     pub modified: Millis,
-}
-
-impl KeptFile {
-    /// Returns the leader epoch in which a replica has set this segment aside to fetch its log again.
-    pub fn outdated_in(&self) -> Option<LeaderEpoch> {
-        let mut parts = self.path.file_name()?.to_str()?.rsplit('.');
-        parts.nth(2)?.strip_prefix(OUTDATED)?.parse().ok().map(LeaderEpoch)
-    }
 }
 
 impl LogDir {
@@ -72,19 +61,13 @@ impl LogDir {
         files
     }
 
-    /// Removes the kept files whose offsets are below the log start, and the outdated copies of the logs that
-    /// `has_caught_up` with every committed record since the given epoch.
-    pub fn release_kept_files(
-        &self,
-        has_caught_up: impl Fn(&TopicPartition, LeaderEpoch) -> bool,
-    ) -> Result<(), StorageError> {
+    /// Removes the kept files whose offsets are below the log start.
+    pub fn release_kept_files(&self) -> Result<(), StorageError> {
         for file in self.kept_files() {
             let Some((log, offsets)) = &file.records else { continue };
             let start = self.shared.logs.lock().get(log).map(|it| it.log_start_offset());
             if !offsets.is_empty() && start.is_some_and(|start| offsets.end <= start) {
                 self.delete_kept(&file, "the log start offset has passed it")?;
-            } else if file.outdated_in().is_some_and(|epoch| has_caught_up(log, epoch)) {
-                self.delete_kept(&file, "the replica has fetched its log again")?;
             }
         }
         Ok(())
@@ -186,18 +169,6 @@ impl DirShared {
             copy_bytes(segment, position..size, (&*file, path), 0)
                 .inspect_err(|_| drop(remove_if_there(disk, path)))
         })
-    }
-
-    /// Keeps the file of a segment whose replica fetches its log again in `epoch`.
-    pub(crate) fn keep_outdated(
-        &self,
-        segment: &Segment,
-        offsets: &Range<Offset>,
-        epoch: LeaderEpoch,
-    ) -> Result<(), StorageError> {
-        let source = segment.log.path();
-        let Some(dir) = source.parent().filter(|_| segment.size_bytes() > 0) else { return Ok(()) };
-        self.keep_segment(segment, &stem_of(dir, offsets).with_added_extension(format!("{OUTDATED}{epoch}")))
     }
 
     fn keep_segment(&self, segment: &Segment, stem: &Path) -> Result<(), StorageError> {

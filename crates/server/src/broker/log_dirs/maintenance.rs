@@ -10,7 +10,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use ottla_commit_log::{ReindexJob, SyncKind};
-use ottla_model::{LeaderEpoch, TopicPartition, Uuid};
+use ottla_model::Uuid;
 use ottla_timers::Timer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -98,12 +98,6 @@ impl Maintenance {
         }
     }
 
-    /// Returns whether a replica is in sync, and no election since `epoch` may have lost committed records.
-    fn has_caught_up(&self, log: &TopicPartition, epoch: LeaderEpoch) -> bool {
-        let Ok(handle) = self.partitions.by_name(&log.topic, log.partition) else { return false };
-        handle.run_blocking(move |it| it.is_in_sync() && it.clean_elections.follow(epoch)).unwrap_or(false)
-    }
-
     fn tick(&mut self, now: Instant) {
         let Some(dir) = self.log_dirs.online().find(|dir| dir.id == self.dir_id) else { return };
         let (retention, is_full, table) =
@@ -144,7 +138,7 @@ impl Maintenance {
                 log_starts.then(|| dir.dir.checkpoint_log_starts()),
                 high_watermarks.then(|| dir.dir.checkpoint_high_watermarks()),
                 dir.dir.is_listing_outdated().then(|| dir.dir.checkpoint_checks()),
-                Some(dir.dir.release_kept_files(|log, epoch| self.has_caught_up(log, epoch))),
+                Some(dir.dir.release_kept_files()),
             ];
             for error in written.into_iter().flatten().filter_map(Result::err) {
                 match error.is_disk_fault() {

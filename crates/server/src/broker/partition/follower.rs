@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
-use ottla_record::Batch;
-use ottla_replication::{CatchUp, CompactedResponse, EpochEnd, truncation_offset};
+
+use ottla_replication::{EpochEnd, truncation_offset};
 use ottla_runtime::clock;
 use tracing::{info, warn};
 
@@ -112,9 +112,7 @@ impl Partition {
             self.log.forget_lost_end()?;
         }
         self.lacks_room = false;
-        if self.log.config().cleanup_compact && self.restart_if_outdated(&replicated, now)? {
-            return Ok(self.follower_log());
-        }
+
         let has_batches = !replicated.batches.is_empty() && !self.must_refetch(&replicated.batches);
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
@@ -133,35 +131,6 @@ impl Partition {
         }
         self.log.increment_log_start(replicated.log_start);
         if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
-    }
-
-    /// Empties a compacted log that may keep records whose tombstones or markers the leader has dropped during this
-    /// replica's absence. Returns whether it has.
-    fn restart_if_outdated(&mut self, replicated: &Replicated, now: Millis) -> Result<bool, FollowError> {
-        let mut next = self.log.log_end_offset();
-        let is_thinned = |batch: &Batch| {
-            let (header, expected) = (&batch.header, mem::replace(&mut next, batch.header.next_offset()));
-            header.base_offset > expected || header.record_count <= header.last_offset_delta
-        };
-        let response = CompactedResponse {
-            is_thinned: replicated.batches.iter().any(is_thinned),
-            is_behind: self.log.log_end_offset() < replicated.high_watermark,
-            is_log_empty: self.log.size_bytes() == 0,
-            is_eligible: self.is_eligible || self.is_in_sync(),
-            delete_retention_ms: self.log.config().delete_retention_ms,
-            lag_ms_max: self.context.lag_ms_max,
-        };
-        match self.absence.step(response, now, clock::steady()) {
-            CatchUp::Append => Ok(false),
-            CatchUp::AwaitMetadata => Err(FollowError::Behind),
-            CatchUp::Restart => {
-                warn!(partition = %self.handle.name,
-                    "fetching the whole log again, because the leader may have dropped tombstones that this replica \
-                     has missed; the old copy is kept aside until the replica is in sync");
-                self.log.restart_beside_copy(replicated.epoch, now)?;
-                Ok(true)
-            }
-        }
     }
 
     /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier

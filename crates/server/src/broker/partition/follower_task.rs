@@ -60,8 +60,7 @@ pub enum FollowError {
     /// Some of the batches may have been appended. Holds the end position of the log.
     #[error("the disk is full")]
     DiskFull(FollowerLog),
-    #[error("the leader has compacted records that this replica lacks, although its metadata has it in sync")]
-    Behind,
+
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]

@@ -22,8 +22,7 @@ use ottla_model::{
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
-    Absence, AlterIsr, FollowerFetch, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory,
-    Registration,
+    AlterIsr, FollowerFetch, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory, Registration,
 };
 use ottla_runtime::clock;
 use ottla_runtime::log_limit::explained;
@@ -152,7 +151,7 @@ pub struct Partition {
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
-    pub absence: Absence,
+
     /// `unclean.leader.election.enable`
     pub(super) is_unclean: bool,
     /// Whether this follower has stopped, because the disk has no room for the records that it must keep aside.
@@ -232,7 +231,7 @@ impl Partition {
             read_only: None,
             is_eligible: false,
             clean_elections: CleanElections::NONE,
-            absence: Absence::default(),
+
             is_unclean: false,
             lacks_room: false,
             replicated_in: LeaderEpoch::NONE,

@@ -129,6 +129,12 @@ fn observe_change(
             .history
             .fail(format!("broker {id} has lost nothing, but is no longer eligible to lead {partition}"));
     }
+    if new.isr.len() < new.replicas.len()
+        && state.plan.has(Part::ShortTombstones)
+        && state.has_feature(partition, Part::Compaction)
+    {
+        state.history.causes.outdated.insert(partition);
+    }
     let factor = |it: &PartitionRegistration| it.replicas.len() - it.removing_replicas.len();
     if state.plan.has(Part::Balancer) && factor(old) != factor(new) {
         state.history.fail(format!("the replication factor of {partition} has changed: {new:?}"));
@@ -242,9 +248,7 @@ fn check_kept_files(world: &World, state: &mut Combined) {
     let mut present = BTreeSet::new();
     for host in world.hosts[..world.brokers as usize].iter().filter(|host| host.is_up()) {
         let is_kept = |(path, _, len): &(PathBuf, u64, u64)| {
-            // The copy of a replica that fetches its log again goes once that is in sync.
-            *len > 0
-                && path.to_str().is_some_and(|it| it.ends_with(names::DAMAGED) && !it.contains(".outdated-"))
+            *len > 0 && path.to_str().is_some_and(|it| it.ends_with(names::DAMAGED))
         };
         for (path, inode, _) in host.disk.files().into_iter().filter(is_kept) {
             present.insert((host.id, inode));

@@ -149,7 +149,7 @@ fn committed_records_are_kept_aside_also_on_a_nearly_full_disk() {
     assert_eq!(log.log_end_offset(), Offset(3));
     let disk = disk.crash(CrashImage::LoseUnsynced);
     let (dir, _log) = start(&disk, &settings(), (1, 2), false);
-    dir.release_kept_files(|_, _| true).unwrap();
+    dir.release_kept_files().unwrap();
     let kept = dir
         .kept_files()
         .into_iter()
@@ -157,7 +157,7 @@ fn committed_records_are_kept_aside_also_on_a_nearly_full_disk() {
     assert_eq!(Vec::from_iter(kept), removed);
     let count = dir.kept_files().len();
     disk.inject(SimFault::Full(disk.used_bytes() + 10));
-    dir.release_kept_files(|_, _| true).unwrap();
+    dir.release_kept_files().unwrap();
     assert_eq!(dir.kept_files().len(), count);
 }
 
@@ -171,19 +171,6 @@ fn log_stays_unchanged_until_there_is_room_to_keep_its_records_aside() {
     disk.inject(SimFault::Full(disk.used_bytes() * 2));
     log.set_aside_from(Offset(3), NOW).unwrap();
     assert!(dir.kept_files().iter().all(|it| it.bytes > 0) && log.log_end_offset() == Offset(3));
-}
-
-#[test]
-fn outdated_copy_is_kept_until_the_replica_has_caught_up() {
-    let (disk, _dir, mut log) = running(&compacted());
-    let size = log.size_bytes();
-    log.restart_beside_copy(LeaderEpoch(7), NOW).unwrap();
-    let (dir, log) = start(&disk.crash(CrashImage::LoseUnsynced), &compacted(), (1, 2), false);
-    assert_eq!((log.log_end_offset(), proofs(&log)), (Offset::ZERO, vec![]));
-    dir.release_kept_files(|_, _| false).unwrap();
-    assert_eq!(dir.kept_files().iter().map(|it| it.bytes).sum::<u64>(), size);
-    dir.release_kept_files(|log, epoch| (log, epoch) == (&tp(), LeaderEpoch(7))).unwrap();
-    assert_eq!(dir.kept_files(), []);
 }
 
 #[test]

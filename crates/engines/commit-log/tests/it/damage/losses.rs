@@ -68,7 +68,7 @@ fn kept_file_is_removed_when_the_log_start_passes_it() {
     assert_eq!(listed(&dir).len(), 1);
     for (log_start, is_kept) in [(9, true), (10, false)] {
         log.delete_records(Offset(log_start)).unwrap();
-        dir.release_kept_files(|_, _| false).unwrap();
+        dir.release_kept_files().unwrap();
         assert_eq!(file_names(&disk).contains(&"00000000000000000009.damaged".to_owned()), is_kept);
     }
 }
