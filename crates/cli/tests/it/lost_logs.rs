@@ -175,7 +175,7 @@ fn topic_that_a_broker_has_never_created_costs_it_no_eligibility() {
 fn partition_still_waits_after_its_replaced_logs_have_moved_to_another_directory() {
     let mut cluster = Cluster::with_separate_controllers(1, &["a", "b"]);
     assert!(cluster.stop(5) && cluster.stop(4));
-    cluster.shell("rm -r [ab]4/t-0");
+    cluster.shell("rm -r [ab]4/t-0 [ab]4/.ottla-checks");
     start_with_new_disks(&mut cluster, &[], &BROKERS);
     await_problem(&cluster, "committed records of t-0 may be lost");
     cluster.shell("if [ -d a4/t-0 ]; then echo b4; else echo a4; fi > 4.target");

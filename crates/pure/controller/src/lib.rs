@@ -52,6 +52,7 @@ pub use controller::{Controller, ELECTIONS_PER_ROUND};
 pub use exits::{ExitDetector, ProbeOutcome, ProbeTicket, Watch, WatchEvent};
 pub use features::{FeatureOutcome, kraft_version_rejected};
 pub use heartbeats::LOST_SESSION_PART;
+pub use log_reports::REPLACEMENT_EPOCH;
 pub use mutation_budget::MutationBudget;
 pub use outcome::{Outcome, Rejection};
 pub use placement::{PlacementError, UsableBroker, place};

@@ -10,6 +10,10 @@ use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::api::report_logs::{ExtendedReportLogsRequest, UNKNOWN_END};
 
+/// The `last_epoch` that a broker reports for an empty log which has replaced a lost one of unknown length. Earlier
+/// releases take it for that of any empty log. A replacement with batches reports [`UNKNOWN_END`] instead.
+pub const REPLACEMENT_EPOCH: i32 = -2;
+
 /// A topic id and a partition index.
 pub(crate) type PartitionKey = (Uuid, i32);
 
@@ -53,7 +57,7 @@ impl LogReports {
                     last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
                     end: Offset(log.end_offset),
                     lost_end: Offset(if is_unknown { 0 } else { log.lost_end_offset }),
-                    is_replacement: is_unknown || log.last_epoch < 0 && log.lost_end_offset > log.end_offset,
+                    is_replacement: is_unknown || log.last_epoch == REPLACEMENT_EPOCH,
                 };
                 let is_wanted = image.topics.partition(key.0, key.1).is_some_and(|known| {
                     !known.has_leader()

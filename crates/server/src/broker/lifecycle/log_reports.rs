@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_controller::REPLACEMENT_EPOCH;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, Uuid};
 use ottla_protocol::api::report_logs::{
@@ -102,16 +103,16 @@ impl LogReporter {
         let last_epoch = epochs.epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
         // Any leader of a tiered log continues after its lost end.
         let lost_end = handle.view().lost_end().filter(|_| !handle.view().is_tiered());
-        let lost_end_offset = match lost_end {
-            // The controller takes an empty log with a lost end for a replacement.
-            Some(lost) if !last_epoch.is_some() || !handle.view().is_replacement() => lost.end.0,
-            _ if handle.view().is_replacement() => UNKNOWN_END,
-            _ => 0,
+        let known_end = lost_end.map_or(0, |lost| lost.end.0);
+        let (last_epoch, lost_end_offset) = match handle.view().is_replacement() {
+            true if last_epoch.is_some() => (last_epoch.0, UNKNOWN_END),
+            true => (REPLACEMENT_EPOCH, known_end),
+            false => (last_epoch.0, known_end),
         };
         Some(ExtendedReportedLog {
             partition_index: index,
             leader_epoch: leader_epoch.0,
-            last_epoch: last_epoch.0,
+            last_epoch,
             end_offset: end.0,
             lost_end_offset,
         })

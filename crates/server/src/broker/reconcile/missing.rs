@@ -176,12 +176,15 @@ impl Reconciler {
         if is_listed && (is_only || !known.has_leader()) && (is_tiered || !has_complete_source) {
             substitutes.listed.push((name.clone(), topic_id));
         }
-        // The listing of a clean shutdown has the very end, so the replica can continue after it.
+        // The listing of a clean shutdown has the very end.
         let is_end_known =
             is_listed && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
         if is_only && (!is_tiered || is_end_known) && !has_complete_source {
             substitutes.unlisted.extend((!is_listed).then_some((name, topic_id, reached.max(Offset(1)))));
-        } else if is_decisive(known, node_id) && !has_complete_source && !matches!(fate, Fate::Unassigned(_))
+        } else if is_decisive(known, node_id)
+            && !has_complete_source
+            && !is_end_known
+            && !matches!(fate, Fate::Unassigned(_))
         {
             warn!(partition = %name,
                 "the log is missing, and may have had records that no other replica has. If you have the old \

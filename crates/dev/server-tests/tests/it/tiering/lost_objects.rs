@@ -5,7 +5,9 @@ use ottla_protocol::api::rebuild_tier::{
     ExtendedRebuildPartition, ExtendedRebuildResult, ExtendedRebuildTierRequest, KEEP_LOG, KEEP_TIER,
     PREVIEW, RebuildConflict,
 };
-use ottla_protocol::api::scrub::{ACTION_RUN, ACTION_STATUS, ScrubRequest};
+use ottla_protocol::api::scrub::{
+    ACTION_ACCEPT_LOSS, ACTION_RUN, ACTION_STATUS, ScrubOffsets, ScrubRequest, ScrubTopic,
+};
 
 use super::evidence::problem;
 use super::*;
@@ -207,6 +209,14 @@ async fn leader_continues_by_itself_once_its_last_segment_is_back() {
     let mut client = node.client().await;
     until_async(async || list(&mut client, -1).await.is_ok_and(|end| end >= 40)).await;
     until_async(async || offsets_in(&fetch(&mut client, &[36]).await[0]) == [36, 37]).await;
+    // The last record was only in the lost log.
+    let accept_loss = ScrubRequest {
+        action: ACTION_ACCEPT_LOSS,
+        topics: Some(vec![ScrubTopic { name: "t".into(), partitions: Some(vec![0]) }]),
+        confirmed: vec![ScrubOffsets { first_offset: 40, last_offset: 40 }],
+        ..Default::default()
+    };
+    until_async(async || send(&mut client, &accept_loss).await.losses.len() == 1).await;
     until_async(async || problem(&node).is_none()).await;
     node.running.stop().await;
 }

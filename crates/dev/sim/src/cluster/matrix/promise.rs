@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ottla_model::ErrorCode;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::scrub::{
     ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_STATUS, STATE_LOST, ScrubDamage, ScrubOffsets, ScrubRequest,
@@ -131,8 +132,12 @@ fn log_end(site: &mut Site, topic: &str) -> Result<i64, String> {
 fn accept_loss(site: &mut Site, lost: &ScrubDamage) -> Result<(), String> {
     let topics = Some(vec![ScrubTopic { name: lost.topic.clone(), partitions: Some(vec![0]) }]);
     let confirmed = vec![ScrubOffsets { first_offset: lost.first_offset, last_offset: lost.last_offset }];
-    site.call_scrub(DAMAGED, ScrubRequest { action: ACTION_ACCEPT_LOSS, topics, force: false, confirmed })
-        .map(drop)
+    let request = ScrubRequest { action: ACTION_ACCEPT_LOSS, topics, force: false, confirmed };
+    // No coordinator knows these transactions. The final check finds a guess that exposes aborted records.
+    if site.call_scrub(DAMAGED, request.clone())?.error_code == ErrorCode::InvalidTxnState.code() {
+        site.call_scrub(DAMAGED, ScrubRequest { force: true, ..request })?;
+    }
+    Ok(())
 }
 
 /// What a consumer has received from one replica, until a fetch returned nothing.
