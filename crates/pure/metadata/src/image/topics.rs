@@ -161,7 +161,7 @@ impl PartitionRegistration {
         let mut departures = std::mem::take(&mut self.departures);
         let all = departures.all_mut();
         all.retain(|it| self.replicas.contains(&it.replica) && !self.is_eligible(it.replica));
-        // What follows decides anew which replicas have all committed records.
+        // A new outage, or the election of one of the last eligible replicas, ends the status of the earlier ones.
         let is_new_outage = previous.has_leader() && !self.has_leader();
         if is_new_outage || is_elected && !previous.has_leader() && had_all {
             all.iter_mut().for_each(|it| it.was_last = false);

@@ -4,7 +4,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, PrivateKey, PrivateRequest};
 
-/// The `lost_end_offset` of a log that has replaced a lost one, of which the end is unknown.
+/// The `lost_end_offset` of a log with batches that has replaced a lost one of unknown length.
 pub const UNKNOWN_END: i64 = i64::MAX;
 
 /// Defines the messages with further fields. Programs construct the existing structs, so those cannot gain any.
@@ -32,7 +32,8 @@ macro_rules! messages {
             pub partition_index: i32,
             /// The partition's leader epoch in the broker's metadata.
             pub leader_epoch: i32,
-            /// The leader epoch of the last batch, or -1 if there is none.
+            /// The leader epoch of the last batch, or -1 if there is none. It is -2 for an empty log that has replaced
+            /// a lost one of unknown length.
             pub last_epoch: i32,
             pub end_offset: i64,
             $($more)*
