@@ -142,7 +142,9 @@ impl Retirement {
                         None => stranded_at = None,
                     }
                     let Progress { replicas: left, status, .. } = progress;
-                    if left != replicas || status.state != State::Moving || !status.moves.is_empty() {
+                    let is_due =
+                        status.state == State::Moving && status.moves.is_empty() && stranded_at.is_none();
+                    if left != replicas || !is_due {
                         (replicas, active_at) = (left, Instant::now());
                     } else if host == Host::Trusted && active_at.elapsed() > INACTION_MAX {
                         host = Host::Inactive;
@@ -212,8 +214,9 @@ impl Retirement {
         let listed = taken.snapshot.partitions().flat_map(|(.., partition)| &partition.replicas);
         let unlisted = taken.unlisted.iter().filter(is_retiring).count();
         let stranded = Stranded::find(&taken.snapshot, &self.brokers);
-        let removals =
-            if status.moves.is_empty() { removals(&taken.snapshot, &self.brokers) } else { Removals::new() };
+        // The status also lists the moves that a repair has prevented.
+        let is_moving = taken.snapshot.partitions().any(|(.., partition)| partition.is_reassigning());
+        let removals = if is_moving { Removals::new() } else { removals(&taken.snapshot, &self.brokers) };
         let awaited = find_awaited(admin, &removals, TIMEOUT).await?;
         let awaited_replicas = awaited.0.keys().map(|of| removals[of].len()).sum();
         let replicas = listed.filter(is_retiring).count() + unlisted;
