@@ -2,8 +2,82 @@
 
 use ottla_poll::until;
 
-use crate::commands::json;
+use crate::commands::{json, produce};
 use crate::processes::{BROKERS, Cluster};
+
+/// Deletes the key `a` and changes `b` while broker 5 is down, and waits until the leader's keys are `compacted`.
+fn compact_during_outage(delete_retention_ms: i64, compacted: &str) -> Cluster {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    cluster.run("configs set broker default log.cleaner.backoff.ms=20");
+    cluster.run(&format!(
+        "topics create c --assignment 4:5 --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
+         --config segment.ms=1 --config max.compaction.lag.ms=1 --config delete.retention.ms={delete_retention_ms}"
+    ));
+    write(&cluster, "k", "\"the kept value\"");
+    write(&cluster, "a", "1");
+    assert!(cluster.stop(5));
+    [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(&cluster, key, value));
+    until(|| {
+        write(&cluster, "z", "1");
+        keys(&cluster) == compacted
+    });
+    cluster
+}
+
+fn write(cluster: &Cluster, key: &str, value: &str) {
+    produce(&cluster.bootstrap(), "produce c --json", &format!("{{\"key\":\"{key}\",\"value\":{value}}}\n"));
+}
+
+fn keys(cluster: &Cluster) -> String {
+    cluster.run("consume c --until-end -f %k").trim_end_matches('z').to_owned()
+}
+
+/// Starts broker 5, and makes it the leader once it is in sync.
+fn return_and_lead(cluster: &mut Cluster) {
+    cluster.launch(&[5]);
+    until(|| cluster.passes("cluster health"));
+    assert!(cluster.stop(4));
+}
+
+#[test]
+fn follower_copies_its_log_again_if_it_may_have_missed_a_tombstone() {
+    let mut cluster = compact_during_outage(0, "kb");
+    return_and_lead(&mut cluster);
+    assert_eq!(keys(&cluster), "kb");
+}
+
+#[test]
+fn follower_keeps_its_log_after_a_short_absence() {
+    let mut cluster = compact_during_outage(3_600_000, "kab");
+    return_and_lead(&mut cluster);
+    assert!(!cluster.log(5).contains("copy the whole log again"));
+}
+
+#[test]
+fn outdated_follower_stays_the_source_for_its_leaders_repair() {
+    let mut cluster = compact_during_outage(0, "kb");
+    assert!(cluster.stop(4));
+    cluster.shell("sed -i 's/the kept value/the lost value/' a4/c-0/*.log");
+    cluster.launch(&[4]);
+    until(|| cluster.passes("scrub run c") && cluster.log(4).contains("found damage"));
+    cluster.launch(&[5]);
+    until(|| cluster.passes("cluster health"));
+    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+}
+
+#[test]
+fn health_names_the_producers_that_wait_for_a_repair() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    produce(&cluster.bootstrap(), "produce t", "the kept value\n");
+    assert!(cluster.stop(5));
+    cluster.write();
+    cluster.run("scrub run t");
+    assert!(cluster.stop(4));
+    cluster.shell("sed -i 's/the kept value/the lost value/' a4/t-0/*.log && rm a4/t-0/*.snapshot");
+    cluster.launch(&[4]);
+    let health = || crate::commands::run(&cluster.bootstrap(), "cluster health").stdout;
+    until(|| String::from_utf8_lossy(&health()).contains("it rejects the idempotent producers"));
+}
 
 #[test]
 fn removed_replica_leaves_its_kept_files_until_the_topic_is_deleted() {

@@ -69,10 +69,11 @@ pub use log::{
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
+
 pub use repair::kept::KeptFile;
 pub use repair::{Doubt, Holes, Loss, Outcomes, Repair, RewriteJob, Rewritten, SourceBatch};
 pub use reserve::Priority;
 pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;
 pub use time_limit::TimeLimit;
-pub use view::{DamagedSegment, FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};
+pub use view::{DamagedSegment, FirstBatch, LogStatus, LogView, Outdated, ReadLimit, ReadPart, ReadPlan};

@@ -24,6 +24,7 @@ mod load;
 pub(crate) mod loader;
 mod lost_end;
 mod maintenance;
+mod outdated;
 mod recover;
 mod reindex;
 pub(crate) mod replacement_marker;
@@ -105,6 +106,8 @@ pub struct Log {
     has_unknown_end: bool,
     /// Set whenever the producer states may have begun to lack batches. The next producer's append checks that.
     may_lack_batches: bool,
+    /// See [`Self::is_outdated`].
+    is_outdated: bool,
     /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
     leader_epoch: Option<LeaderEpoch>,
     /// The state of the last of `segments`.

@@ -24,6 +24,8 @@ pub const RUNNING: &str = ".ottla-running";
 pub const DAMAGED: &str = ".damaged";
 /// The suffix of the marker of a log that has replaced a lost one.
 pub const REPLACEMENT: &str = ".replacement";
+/// The marker of a compacted log that may have missed tombstones.
+pub const OUTDATED: &str = "00000000000000000000.outdated";
 /// The suffix of the batches that a repair has collected. It makes every broker remove the file when it starts.
 pub const REPAIR_SPOOL: &str = ".repair.deleted";
 /// The list of what a log directory should contain.

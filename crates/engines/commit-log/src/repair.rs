@@ -13,6 +13,7 @@ mod source_batch;
 mod spool;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use ottla_model::Offset;
 
@@ -22,7 +23,7 @@ use crate::integrity::inspection::window::{Reads, Window};
 use crate::integrity::inspection::{Inspection, Step};
 use crate::integrity::reporting_scan::Origin;
 use crate::scan::stamp;
-use crate::segment::{Boundary, holder};
+use crate::segment::{Boundary, Segment, holder};
 use crate::view::LogView;
 
 pub use loss::{Doubt, Loss, Outcomes};
@@ -41,6 +42,8 @@ pub struct Repair {
     patches: Vec<Patch>,
     /// Set if the spool replaces all segments below this offset.
     prefix_end: Option<Offset>,
+    /// Set if this refreshes an outdated log, to the number of its marks.
+    refreshes: Option<u32>,
     outcomes: Outcomes,
     _guard: exclusion::RewriteGuard,
 }
@@ -72,14 +75,25 @@ impl LogView {
     pub fn repair(&self, base_offset: Offset) -> Option<Repair> {
         let segments = self.shared.segments.load();
         let segment = Some(&segments[holder(&segments, base_offset)]).filter(|it| it.has_damage())?;
-        Some(Repair {
+        Some(self.begin_repair(segment, None))
+    }
+
+    /// Begins to refresh the log, if it is [outdated](crate::LogStatus::outdated). The caller adds another replica's
+    /// batches, and [replaces](Repair::replace_prefix) all closed segments by them.
+    pub fn refresh(&self) -> Option<Repair> {
+        Some(self.begin_repair(&self.shared.segments.load()[0], Some(self.outdated()?.marks)))
+    }
+
+    fn begin_repair(&self, segment: &Arc<Segment>, refreshes: Option<u32>) -> Repair {
+        Repair {
             origin: Origin::new(self, segment),
             spool: Spool::beside(segment),
             patches: Vec::new(),
             prefix_end: None,
+            refreshes,
             outcomes: Outcomes::new(),
             _guard: self.integrity.rewrites.begin_repair(),
-        })
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! bytes are not written. It knows nothing of how a log is written.
 
 mod integrity;
+mod outdated;
 mod overtaken;
 mod trailing_gap;
 
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 pub use self::integrity::DamagedSegment;
 use self::integrity::Integrity;
 pub(crate) use self::integrity::LogStartStore;
+pub use self::outdated::Outdated;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;

@@ -267,7 +267,7 @@ impl MetadataDelta {
             }
         };
         for topic in topics {
-            for partition in self.image.topics.clear_elr(topic) {
+            for partition in self.image.topics.clear_elr(topic, self.time) {
                 self.partition_changed(topic, partition);
             }
         }

@@ -11,6 +11,7 @@
 //! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`]. Remote replication adds
 //! [`Releases`] and [`Extent`], and [`repair`] chooses the sources for a damaged range.
 
+mod absence;
 mod extent;
 mod follower;
 mod leader;
@@ -20,6 +21,7 @@ pub mod repair;
 
 use ottla_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
+pub use absence::{Absence, CompactedResponse, REPEATED_COPIES_MAX};
 pub use extent::{Extent, ObjectName, ObjectRead};
 pub use follower::{EpochEnd, FetchOutcome, FollowerState, Phase, Step, truncation_offset};
 pub use leader::{

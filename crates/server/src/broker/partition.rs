@@ -11,6 +11,7 @@ mod follower;
 pub(crate) mod follower_task;
 mod leadership;
 mod log_wait;
+mod outdated;
 mod read;
 mod read_gate;
 mod read_tier;

@@ -464,7 +464,7 @@ impl Reconciler {
         // Sync before deleting the old log, whose records may already be durable.
         let synced = log_dirs::sync(&mut log);
         let promoted = synced
-            .and_then(|()| log.inherit_lost_end(&old))
+            .and_then(|()| log.inherit_losses(&old))
             .and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
         let current = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
@@ -516,9 +516,9 @@ impl Reconciler {
         let mirror = settings.mirror.as_ref().map(|it| Arc::new(it.of_partition(handle.name.partition)));
         let (recovery, elr) = (registration.leader_recovery_state, registration.elr.clone());
         let clean_elections = registration.clean_elections;
-
+        let departure = registration.departures.time(self.broker.node_id);
         handle.run_blocking(move |partition| {
-            partition.clean_elections = clean_elections;
+            (partition.clean_elections, partition.absence.departure) = (clean_elections, departure);
             partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());

@@ -1,7 +1,8 @@
 //! Repairs the damaged ranges of this broker's logs from the page cache, the other replicas and the tier.
 //!
 //! One task repairs one segment at a time, led partitions first. It sleeps until a log reports damage. Meanwhile a
-//! replica keeps its role, and is a source for its other batches. `ottla_replication::repair` has the rules.
+//! replica keeps its role, and is a source for its other batches. `ottla_replication::repair` has the rules. The same
+//! task replaces the logs that may have missed tombstones.
 
 mod attempt;
 mod rewrite;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use ottla_commit_log::{Damage, DamageWatcher, Doubt, Loss};
+use ottla_commit_log::{Damage, DamageWatcher, Doubt, Loss, Outdated};
 use ottla_model::{Millis, Offset, Uuid};
 use ottla_replication::repair::{Consent, Source};
 use ottla_rpc::RpcNetwork;
@@ -175,21 +176,29 @@ impl Repairs {
             for (handle, base_offset) in self.damaged_segments(|damage| is_retry || damage.is_due()) {
                 self.attempt(&handle, base_offset, None, &mut LossOutcome::default()).await;
             }
+            let outdated = self.outdated_logs();
+            for (handle, _) in outdated.iter().filter(|(_, it)| is_retry || it.cause.is_none()) {
+                self.refresh(handle).await;
+                // A damaged range is more urgent.
+                for (handle, base_offset) in self.damaged_segments(Damage::is_due) {
+                    self.attempt(&handle, base_offset, None, &mut LossOutcome::default()).await;
+                }
+            }
             if is_retry {
                 (retry_at, interval) = (Instant::now() + interval, longest.min(2 * interval));
             }
             // A log that has reported damage may not be in the partition table yet.
             let dirs = self.log_dirs.online().filter(|it| !it.dir.findings().is_empty());
-            let has_damage =
-                dirs.flat_map(|it| it.dir.views()).any(|log| !log.is_metadata_log() && log.needs_repair());
-            if !has_damage {
+            let has_work = !outdated.is_empty()
+                || dirs.flat_map(|it| it.dir.views()).any(|log| !log.is_metadata_log() && log.needs_repair());
+            if !has_work {
                 self.turn.lock().await.clear();
             }
             tokio::select! {
                 biased;
                 () = self.signals.found.notified() => (retry_at, interval) = (retry_at.min(Instant::now() + shortest), shortest),
-                () = self.signals.brokers_changed.notified(), if has_damage => (retry_at, interval) = (Instant::now(), shortest),
-                () = sleep_until(retry_at), if has_damage => {}
+                () = self.signals.brokers_changed.notified(), if has_work => (retry_at, interval) = (Instant::now(), shortest),
+                () = sleep_until(retry_at), if has_work => {}
             }
         }
     }
@@ -216,6 +225,20 @@ impl Repairs {
                 .await;
             handle.wake_readers();
         }
+    }
+
+    async fn refresh(&self, handle: &Arc<PartitionHandle>) {
+        let mut blockers = self.turn.lock().await;
+        if let Some(dir) = self.log_dirs.by_id(handle.dir_id) {
+            Box::pin(Attempt::new(self, handle, &dir.dir, None, &mut blockers).refresh()).await;
+        }
+    }
+
+    /// Returns the logs whose refresh is due.
+    fn outdated_logs(&self) -> Vec<(Arc<PartitionHandle>, Outdated)> {
+        let table = self.partitions.table();
+        let online = table.partitions().filter(|handle| !handle.view().is_offline());
+        online.filter_map(|it| Some((it.clone(), it.view().outdated().filter(|it| it.is_due)?))).collect()
     }
 
     /// Returns the segments with a range that `is_wanted`, and fails the directories that have too many unreadable

@@ -48,8 +48,6 @@ pub enum Allowance {
 /// A defect that has not been fixed yet. Each is recognised by its symptom together with its cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum KnownFault {
-    /// A replica that has been out of sync misses tombstones and markers that its leader has dropped.
-    DroppedTombstonesAreMissed,
     /// After a move of the coordinator, a commit for a partition without an owner succeeds and is not stored.
     CommitIsDropped,
     /// A dead letter lacks its original record after a read has failed for a cause that passes.

@@ -15,7 +15,7 @@ pub use self::causes::{Cause, Causes, Loss, Policy};
 use ottla_tier::METADATA_TOPIC;
 
 use self::outcomes::Transaction;
-use super::allowances::{Allowance, KnownFault};
+use super::allowances::Allowance;
 use super::batches::{Fetched, Outcome};
 use super::findings::{Event, Findings};
 use super::session::Partition;
@@ -312,7 +312,7 @@ impl History {
                 && !self.may_pass_for_retry(number, &evidence)
             {
                 self.note(format!("record {number} is {:?}", self.records[number]));
-                return self.fail(self.label_if_outdated(partition, evidence));
+                return self.fail(evidence);
             }
             self.untrack(number);
         }
@@ -348,17 +348,8 @@ impl History {
                     "a deleted key is back on host {node}: offset {} of {partition} was replaced by record {later}",
                     it.offset
                 );
-                return self
-                    .fail_unless_lost(&[partition.topic], self.label_if_outdated(partition, violation));
+                return self.fail_unless_lost(&[partition.topic], violation);
             }
-        }
-    }
-
-    /// Labels a violation that a missed tombstone or marker explains.
-    pub fn label_if_outdated(&self, partition: Partition, violation: String) -> String {
-        match self.causes.outdated.contains(&partition) {
-            true => KnownFault::DroppedTombstonesAreMissed.label(&violation),
-            false => violation,
         }
     }
 }

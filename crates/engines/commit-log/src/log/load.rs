@@ -221,7 +221,10 @@ impl Loader {
         let intact_end = gaps.lost_tail.unwrap_or(end);
         self.remove_snapshots(|offset| offset > intact_end)?;
         let replacement = self.find_replacement_marker(&entries)?;
-        let (log, report) = self.into_log(partition, log_start, end, gaps)?;
+        let (mut log, report) = self.into_log(partition, log_start, end, gaps)?;
+        if entries.iter().any(|entry| entry.name == crate::names::OUTDATED) {
+            log.set_outdated();
+        }
         replacement.into_iter().for_each(|marker| log.set_replacement(marker));
         log.integrity.state.lock().markers.all = markers;
         log.complete_changes();
@@ -283,6 +286,7 @@ impl Loader {
             lost_tail: None,
             has_unknown_end: false,
             may_lack_batches: true,
+            is_outdated: false,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
             visits: super::maintenance::Visits::NONE,

@@ -235,8 +235,11 @@ impl Log {
         Ok(())
     }
 
-    /// Makes this future log report what its `source` has lost, because a move does not bring those records back.
-    pub fn inherit_lost_end(&mut self, source: &Self) -> Result<(), StorageError> {
+    /// Makes this future log report what its `source` has lost or missed, because a move does not make up for that.
+    pub fn inherit_losses(&mut self, source: &Self) -> Result<(), StorageError> {
+        if source.is_outdated() {
+            self.mark_outdated()?;
+        }
         let reached = source.lost_end().map_or(Offset::ZERO, |lost| lost.end);
         self.integrity.state.lock().lost_end = reached;
         if source.is_replacement() { self.mark_as_replacement(reached) } else { Ok(()) }

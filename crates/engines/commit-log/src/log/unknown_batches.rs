@@ -37,6 +37,11 @@ impl Log {
         Ok(())
     }
 
+    /// Returns whether [`AppendError::UncheckedSequence`] is the result for all producers without a recent batch.
+    pub fn delays_producers(&self) -> bool {
+        self.end_of_unknown_batches().is_some() && !self.has_lost_range()
+    }
+
     /// Returns the offset below which the producer states may lack batches, if they do.
     fn end_of_unknown_batches(&self) -> Option<Offset> {
         let at = self.segments.iter().rposition(|it| it.staleness() != Staleness::Current)?;

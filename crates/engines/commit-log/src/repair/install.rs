@@ -52,9 +52,16 @@ impl Log {
         let is_spliced =
             |it: &&Patch| matches!(it.holes, Holes::None | Holes::Confirmed) && !it.batches.is_empty();
         let first_spliced = repair.patches.iter().find(is_spliced).map(|it| it.damage.offsets.start);
-        let is_safe = repair.prefix_end.or(first_spliced).is_none_or(|offset| compacted_end <= offset);
+        let is_safe = match repair.refreshes {
+            // The follower has been fetching without a pause, unless it has marked the log again.
+            Some(marks) => self.outdated().is_some_and(|it| it.marks == marks),
+            None => repair.prefix_end.or(first_spliced).is_none_or(|offset| compacted_end <= offset),
+        };
         if !has_all || !is_safe || !repair.origin.is_current() {
             return Ok(None);
+        }
+        if repair.refreshes.is_some() {
+            self.drop_outdated_snapshots(start)?;
         }
         if notes.is_dirty {
             self.integrity.state.lock().gaps.raise_compacted_end(end);
@@ -63,7 +70,7 @@ impl Log {
         if notes.is_stale {
             let first = sources
                 .iter()
-                .find(|it| it.staleness() != Staleness::Current)
+                .find(|it| it.staleness() != Staleness::Current || repair.refreshes.is_some())
                 .map_or(start, |it| it.base_offset);
             segments.0[holder(&segments.0, first)].set_staleness(Staleness::LacksMarker);
         }
@@ -78,6 +85,9 @@ impl Log {
                 .for_each(|gap| log.integrity.state.lock().gaps.confirm(gap));
             notes.unexpected_epochs.into_iter().try_for_each(|(epoch, run)| log.correct_epoch(epoch, run))
         })?;
+        if repair.refreshes.is_some() {
+            self.forget_outdated()?;
+        }
         Ok(Some(notes.losses))
     }
 }

@@ -108,6 +108,11 @@ impl RewriteJob {
             let last = self.end + -1;
             output.add_built(&empty_batch(last..self.end, output.epoch_of(last), output.modified))?;
         }
+        // The old segments may have had a transaction open whose marker the log has missed.
+        if self.repair.refreshes.is_some() {
+            notes.is_stale = true;
+            return Ok(true);
+        }
         // The later indexes know only the transactions that were open in the old segments.
         let open = output.producers.open_transactions();
         let known = self.open_at_end().unwrap_or_default();

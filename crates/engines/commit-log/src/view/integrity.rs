@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use ottla_model::{LeaderEpoch, Monotonic, Offset, Uuid};
 use parking_lot::Mutex;
 
-use super::LogStatus;
+use super::{LogStatus, Outdated};
 use crate::error::StorageError;
 use crate::integrity::damage::{Damage, RepairState, RepairStatus};
 use crate::integrity::known_gaps::KnownGaps;
@@ -57,6 +57,7 @@ pub(crate) struct IntegrityState {
     pub lost_end: Offset,
     /// Set while the log stands in for a lost one.
     pub replacement: Option<ReplacementMarker>,
+    pub outdated: Option<Outdated>,
     /// The directory whose checkpoints have the log.
     pub dir: Option<Weak<dyn LogStartStore>>,
     /// The log start offset at the last of those checkpoints.

@@ -9,6 +9,7 @@ mod log_starts;
 mod losses;
 mod lost_markers;
 mod missing_files;
+mod outdated;
 mod swaps;
 mod undamaged;
 mod unknown_batches;

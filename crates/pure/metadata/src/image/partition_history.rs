@@ -32,11 +32,6 @@ impl CleanElections {
         *epochs.start() >= self.after && (*epochs.end() < first || *epochs.start() > last)
     }
 
-    /// Returns whether all elections after `epoch` are among these.
-    pub fn follow(self, epoch: LeaderEpoch) -> bool {
-        epoch >= self.after
-    }
-
     /// Records that another replica has begun to lead in `epoch`, and that it has all committed records.
     pub(super) fn hand_over(&mut self, epoch: LeaderEpoch) {
         self.leader_since = epoch;

@@ -310,7 +310,7 @@ impl TopicsImage {
 
     /// Clears the eligible leader replicas of a topic, which changes each partition that had any. Returns those
     /// partitions.
-    pub(crate) fn clear_elr(&mut self, topic: Uuid) -> Vec<i32> {
+    pub(crate) fn clear_elr(&mut self, topic: Uuid, time: Millis) -> Vec<i32> {
         let has_elr = |p: &PartitionRegistration| !p.elr.is_empty() || !p.last_known_elr.is_empty();
         let partitions = self.by_id(topic).into_iter().flat_map(|topic| topic.partitions.iter());
         let found: Vec<i32> = partitions.filter(|(_, p)| has_elr(p)).map(|(index, _)| *index).collect();
@@ -318,7 +318,9 @@ impl TopicsImage {
             for index in &found {
                 if let Some(partition) = topic.partitions.get_mut(index) {
                     let partition = Arc::make_mut(partition);
-                    partition.elr.clear();
+                    let departures =
+                        partition.elr.drain(..).map(|replica| Departure { replica, time, was_last: false });
+                    partition.departures.all_mut().extend(departures);
                     partition.last_known_elr.clear();
                     partition.partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
                 }

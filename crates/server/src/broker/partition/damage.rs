@@ -64,6 +64,11 @@ impl PartitionHandle {
         self.view.repair(base_offset)
     }
 
+    /// Begins to refresh the log, if it is outdated.
+    pub fn refresh(&self) -> Option<Repair> {
+        self.view.refresh()
+    }
+
     /// Returns whether no source has some of the log's offsets.
     pub fn has_lost_range(&self) -> bool {
         self.view

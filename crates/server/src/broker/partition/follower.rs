@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
-
 use ottla_replication::{EpochEnd, truncation_offset};
 use ottla_runtime::clock;
 use tracing::{info, warn};
@@ -101,7 +100,7 @@ impl Partition {
     }
 
     /// Appends the leader's batches unchanged, and adopts the leader's high watermark and log start offset.
-    pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
+    pub fn replicate(&mut self, mut replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.complete_truncations(now)?;
         if self.read_only.is_some() && self.starts_too_late(replicated.log_start, replicated.high_watermark) {
@@ -109,10 +108,17 @@ impl Partition {
             return Ok(self.follower_log());
         }
         if mem::replace(&mut self.replicated_in, replicated.epoch) != replicated.epoch {
+            self.absence.has_lost_records |= self.log.lost_end().is_some();
             self.log.forget_lost_end()?;
         }
         self.lacks_room = false;
-
+        if self.log.config().cleanup_compact {
+            match self.check_absence(&replicated, now) {
+                Err(error) if error.is_full() => return Err(FollowError::DiskFull(self.follower_log())),
+                checked => checked?,
+            }
+        }
+        let must_wait = self.log.is_outdated() && self.hold_back(&mut replicated)?;
         let has_batches = !replicated.batches.is_empty() && !self.must_refetch(&replicated.batches);
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
@@ -130,7 +136,11 @@ impl Partition {
             self.handle.consumers.notify(Change::Visible);
         }
         self.log.increment_log_start(replicated.log_start);
-        if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
+        match self.follower_log() {
+            log if is_full => Err(FollowError::DiskFull(log)),
+            log if must_wait => Err(FollowError::Outdated(log)),
+            log => Ok(log),
+        }
     }
 
     /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier

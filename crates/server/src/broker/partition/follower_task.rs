@@ -60,7 +60,9 @@ pub enum FollowError {
     /// Some of the batches may have been appended. Holds the end position of the log.
     #[error("the disk is full")]
     DiskFull(FollowerLog),
-
+    /// Holds the end position of the log.
+    #[error("the log is outdated, and waits for a new copy")]
+    Outdated(FollowerLog),
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]

@@ -22,7 +22,8 @@ use ottla_model::{
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
-    AlterIsr, FollowerFetch, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory, Registration,
+    Absence, AlterIsr, FollowerFetch, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory,
+    Registration,
 };
 use ottla_runtime::clock;
 use ottla_runtime::log_limit::explained;
@@ -151,11 +152,11 @@ pub struct Partition {
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
-
+    pub absence: Absence,
     /// `unclean.leader.election.enable`
     pub(super) is_unclean: bool,
     /// Whether this follower has stopped, because the disk has no room for the records that it must keep aside.
-    pub(super) lacks_room: bool,
+    pub lacks_room: bool,
     /// The last epoch in which a leader has accepted this follower's log as a prefix of its own.
     pub(super) replicated_in: LeaderEpoch,
     /// The offset that this follower has last fetched again, because the response had an unexpected gap.
@@ -231,7 +232,7 @@ impl Partition {
             read_only: None,
             is_eligible: false,
             clean_elections: CleanElections::NONE,
-
+            absence: Absence::default(),
             is_unclean: false,
             lacks_room: false,
             replicated_in: LeaderEpoch::NONE,
@@ -320,6 +321,7 @@ impl Partition {
         self.report_epoch_ahead(registration.leader_epoch);
         self.leave_lost_end_to_source();
         if registration.leader == self.context.node_id {
+            self.lead_outdated();
             self.truncate_lost_tail(registration.replicas.len());
             self.continue_after_lost_end(registration.replicas.len());
         }

@@ -1,5 +1,7 @@
 //! One attempt at one segment. It carries out the choices for each damaged range, and records the result in the log.
 
+mod refresh;
+
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -13,6 +15,7 @@ use ottla_commit_log::{
 };
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_record::control::TransactionResult;
+use ottla_replication::REPEATED_COPIES_MAX;
 use ottla_replication::repair::{
     Choice, Consent, DamagedRange, Fill, FillOutcome, Offered, RangeKind, RangeRepair, Reply, Rule, Source,
 };
@@ -59,6 +62,8 @@ enum RangeOutcome {
 enum Target<'t> {
     /// Adds them to the repair of this range.
     Repair(&'t mut Repair, &'t Damage),
+    /// Adds them to the new copy of an outdated log.
+    Refresh(&'t mut Repair),
     Nothing,
 }
 
@@ -403,24 +408,34 @@ impl<'a> Attempt<'a> {
         damage: &Damage,
         source: Source,
     ) -> Result<Result<(), FillOutcome>, StorageError> {
-        let (view, key) = (self.handle.view(), (self.handle.topic_id, self.handle.name.partition, source));
-        if let Some(offset) = self.blockers.get(&key).copied().filter(|it| *it >= view.log_start_offset())
-            && let Err(reply) = self.sources.read(source, (offset, offset + 1), Rule::Copy).await
-        {
-            let mut fill = Fill::new(Rule::Copy, offset..offset + 1, &[source], offset, Vec::new());
-            fill.apply(reply);
-            return Ok(Err(fill.finish()));
+        if let Some(outcome) = self.blocked_copy(source).await {
+            return Ok(Err(outcome));
         }
+        let view = self.handle.view();
         let end = run_long_here(|| {
             close_segments_below(self.handle, view.known_gaps().compacted_end.max(damage.offsets.end))
         })?;
-        let (offsets, began) = (view.segment_sizes()[0].0..end, Instant::now());
-        let (mut outcome, hash) =
-            self.fill(Rule::Copy, offsets.clone(), &[source], Target::Repair(repair, damage)).await?;
+        let offsets = view.segment_sizes()[0].0..end;
+        let outcome = self.copy(offsets, source, Target::Repair(repair, damage)).await?;
+        Ok(outcome.is_intact(source).then(|| repair.replace_prefix(end)).ok_or(outcome))
+    }
+
+    /// Reads all that `source` has of `offsets`, as it was at one time.
+    async fn copy(
+        &mut self,
+        offsets: Range<Offset>,
+        source: Source,
+        target: Target<'_>,
+    ) -> Result<FillOutcome, StorageError> {
+        let (began, is_refresh) = (Instant::now(), matches!(target, Target::Refresh(_)));
+        let (mut outcome, hash) = self.fill(Rule::Copy, offsets.clone(), &[source], target).await?;
         // Within that time, the source cannot drop the tombstone of a record that has been copied. A slower copy is
         // right if the source has not changed.
         let limit_ms = self.handle.run(|it| Ok(it.log.config().delete_retention_ms)).await.unwrap_or(0);
-        if outcome.is_intact(source) && began.elapsed().as_millis() as i64 >= limit_ms / 2 {
+        // A follower must not stay out of the ISR for good because its source compacts all the time.
+        let is_last_try =
+            is_refresh && self.handle.view().outdated().is_some_and(|it| it.failures >= REPEATED_COPIES_MAX);
+        if outcome.is_intact(source) && began.elapsed().as_millis() as i64 >= limit_ms / 2 && !is_last_try {
             let (again, second_hash) = self.fill(Rule::Copy, offsets, &[source], Target::Nothing).await?;
             outcome = again;
             if second_hash != hash && outcome.is_intact(source) {
@@ -428,8 +443,22 @@ impl<'a> Attempt<'a> {
                 outcome.silent.push(source);
             }
         }
-        self.blockers.extend(outcome.incomplete.iter().map(|(_, offset)| (key, *offset)));
-        Ok(outcome.is_intact(source).then(|| repair.replace_prefix(end)).ok_or(outcome))
+        let (topic_id, partition) = (self.handle.topic_id, self.handle.name.partition);
+        self.blockers
+            .extend(outcome.incomplete.iter().map(|(_, offset)| ((topic_id, partition, source), *offset)));
+        Ok(outcome)
+    }
+
+    /// Returns the outcome of a copy from `source`, if it would fail where the last one did.
+    async fn blocked_copy(&mut self, source: Source) -> Option<FillOutcome> {
+        let offset = *self.blockers.get(&(self.handle.topic_id, self.handle.name.partition, source))?;
+        if offset < self.handle.log_start_offset() {
+            return None;
+        }
+        let reply = self.sources.read(source, (offset, offset + 1), Rule::Copy).await.err()?;
+        let mut fill = Fill::new(Rule::Copy, offset..offset + 1, &[source], offset, Vec::new());
+        fill.apply(reply);
+        Some(fill.finish())
     }
 
     /// Reads `offsets` from the sources. Also returns a hash of the accepted batches.
@@ -441,12 +470,16 @@ impl<'a> Attempt<'a> {
         mut target: Target<'_>,
     ) -> Result<(FillOutcome, u64), StorageError> {
         let (view, end) = (self.handle.view(), offsets.end);
-        let mut fill =
-            Fill::new(rule, offsets, sources, view.log_start_offset(), view.known_gaps().confirmed);
+        let confirmed = match target {
+            // What an operator has given up on the in-sync replicas stays lost.
+            Target::Refresh(_) => vec![offsets.clone()],
+            _ => view.known_gaps().confirmed,
+        };
+        let mut fill = Fill::new(rule, offsets, sources, view.log_start_offset(), confirmed);
         let (epochs, mut hasher, mut unread) =
             (view.epochs(), DefaultHasher::new(), BTreeMap::<Source, Batches>::new());
         self.sources.read_bytes = READ_BYTES_MIN;
-        if let Target::Repair(repair, _) = &mut target {
+        if let Target::Repair(repair, _) | Target::Refresh(repair) = &mut target {
             repair.discard();
         }
         while let Some((source, offset)) = fill.next_read() {
@@ -541,7 +574,7 @@ impl Target<'_> {
     }
 
     fn add(&mut self, batch: &SourceBatch) -> Result<(), StorageError> {
-        if let Self::Repair(repair, _) = self { repair.add(batch) } else { Ok(()) }
+        if let Self::Repair(repair, _) | Self::Refresh(repair) = self { repair.add(batch) } else { Ok(()) }
     }
 }
 

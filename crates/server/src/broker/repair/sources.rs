@@ -22,6 +22,8 @@ use crate::broker::partition::PartitionHandle;
 pub(super) const READ_BYTES_MIN: usize = 16 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The cause for a source whose ACLs reject the reads.
+pub(super) const DENIED: &str = "denies this broker READ on the topic";
 
 /// The sources of one attempt.
 pub(super) struct Sources<'a> {
@@ -137,9 +139,7 @@ impl<'a> Sources<'a> {
             ErrorCode::CorruptMessage => {
                 Miss::Reply(Reply::Damaged { until: Offset(data.last_stable_offset) })
             }
-            ErrorCode::TopicAuthorizationFailed => {
-                Miss::Failed("denies this broker READ on the topic".to_owned())
-            }
+            ErrorCode::TopicAuthorizationFailed => Miss::Failed(DENIED.to_owned()),
             error => Miss::Behind(format!("returned {error}")),
         })
     }

@@ -469,8 +469,8 @@ impl Fetcher {
                 }
                 return;
             }
-            // The log directory has reported this once for all its partitions.
-            Err(FollowError::DiskFull(log)) => {
+            // These have been reported once, and `cluster health` names them.
+            Err(FollowError::DiskFull(log) | FollowError::Outdated(log)) => {
                 self.written(slot, Ok(log));
                 self.back_off(slot);
             }

@@ -45,7 +45,7 @@ pub fn unsettled_replica(world: &World, state: &mut Combined) -> Option<String> 
             if committed != end && !is_busy
                 || stable != committed && !state.history.may_stall(&[partition.topic, STATE_TOPIC])
             {
-                return Some(state.history.label_if_outdated(partition, obstacle()));
+                return Some(obstacle());
             }
         }
     }

@@ -129,12 +129,6 @@ fn observe_change(
             .history
             .fail(format!("broker {id} has lost nothing, but is no longer eligible to lead {partition}"));
     }
-    if new.isr.len() < new.replicas.len()
-        && state.plan.has(Part::ShortTombstones)
-        && state.has_feature(partition, Part::Compaction)
-    {
-        state.history.causes.outdated.insert(partition);
-    }
     let factor = |it: &PartitionRegistration| it.replicas.len() - it.removing_replicas.len();
     if state.plan.has(Part::Balancer) && factor(old) != factor(new) {
         state.history.fail(format!("the replication factor of {partition} has changed: {new:?}"));

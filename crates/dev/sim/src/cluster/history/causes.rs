@@ -3,7 +3,7 @@
 //! Retention and compaction follow from a topic's policy. Every other cause is a [`Loss`], which a fault or an
 //! operator's request has added. A loss that an operator has not consented to must be reported by the end of the run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::cluster::allowances::Allowance;
@@ -23,8 +23,6 @@ pub struct Causes {
     pub producer_expiry_ms: Option<i64>,
     /// The offsets whose transactions an operator has allowed to get a guessed outcome.
     pub guessed: Vec<(Partition, Range<i64>)>,
-    /// The partitions that drop tombstones soon, and have had a replica outside the ISR.
-    pub outdated: BTreeSet<Partition>,
     /// The first symptom of each loss that needs a report.
     pub unreported: BTreeMap<Partition, (Cause, String)>,
 }

@@ -135,9 +135,7 @@ impl History {
                 (None, Some(_)) => {}
                 (None, None) => self.prove(transaction, outcome, evidence),
                 (Some(violation), Some(loss)) => self.check_lost_marker(&loss, (offset, outcome), violation),
-                (Some(violation), None) => {
-                    self.fail_unless_lost(&[STATE_TOPIC], self.label_if_outdated(partition, violation));
-                }
+                (Some(violation), None) => self.fail_unless_lost(&[STATE_TOPIC], violation),
             }
         }
     }

@@ -1,11 +1,13 @@
 //! What a node adds to `cluster health`. It omits the topics and groups that the sender may not describe.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_auth::acl::Operation::{Describe, DescribeConfigs};
 use ottla_auth::acl::{GROUP_PREFIX, PermissionType};
+use ottla_commit_log::Outdated;
 use ottla_metadata::topic_policies::{self, TopicPolicies};
 use ottla_metadata::{ConfigResource, MetadataImage};
 use ottla_protocol::api::diagnose::NodeFinding;
@@ -14,6 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::api::access::Access;
 use crate::broker::Broker;
 use crate::broker::notices::Subject;
+use crate::broker::partition::PartitionHandle;
 use crate::quorum::moved_voter;
 use crate::roles::Node;
 
@@ -53,6 +56,9 @@ pub async fn collect(node: &Node, access: Access<'_>) -> Vec<NodeFinding> {
     if !config.roles.broker {
         return findings;
     }
+    for message in timeout(WAIT_MAX, hindered_replicas(broker, access)).await.unwrap_or_default() {
+        add("replica", false, message);
+    }
     let reads_groups = node.security().token_rules().iter().any(|(_, it)| it.groups.is_some());
     if !reads_groups && denies_groups(&image) {
         let message = format!(
@@ -91,6 +97,47 @@ pub async fn collect(node: &Node, access: Access<'_>) -> Vec<NodeFinding> {
 fn denies_groups(image: &MetadataImage) -> bool {
     let denials = image.acls.iter().filter(|(_, it)| it.permission_type == PermissionType::Deny.id());
     denials.into_iter().any(|(_, it)| it.principal.starts_with(GROUP_PREFIX))
+}
+
+/// Describes why replicas stay out of the ISR, or reject producers.
+async fn hindered_replicas(broker: &Broker, access: Access<'_>) -> Vec<String> {
+    let (table, id, mut messages) = (broker.partitions.table(), broker.context.node_id, Vec::new());
+    let is_suspect = |it: &&Arc<PartitionHandle>| {
+        it.view().outdated().is_some()
+            || it.view().needs_repair()
+            || !it.replicas.load().in_sync.contains(&id)
+    };
+    let suspects =
+        table.partitions().filter(is_suspect).filter(|it| access.allows_topic(Describe, &it.name.topic));
+    for handle in Vec::from_iter(suspects) {
+        let name = &handle.name;
+        if let Some(Outdated { cause, lacks_source, .. }) = handle.view().outdated() {
+            let effect = match lacks_source {
+                true => "deleted keys can return if it leads",
+                false => "it joins the ISR after it has copied the log again",
+            };
+            let cause = cause.map(|it| format!(". The copy has failed: {it}")).unwrap_or_default();
+            messages.push(format!("{name} on broker {id} may have missed tombstones, so {effect}{cause}"));
+        }
+        let found = handle.run(|it| Ok((it.lacks_room, it.log.delays_producers()))).await;
+        let (lacks_room, delays_producers) = found.unwrap_or_default();
+        if lacks_room {
+            messages.push(format!(
+                "{name} on broker {id} does not follow its leader until the disk has room for the records that it \
+                 must keep aside"
+            ));
+        }
+        if delays_producers && handle.leadership().leads {
+            messages.push(format!(
+                "until {name} is repaired on broker {id}, it rejects the idempotent producers that have no batch after \
+                 the damage, because it cannot recognise their retries"
+            ));
+        }
+        if messages.len() >= NAMED_MAX {
+            break;
+        }
+    }
+    messages
 }
 
 /// Describes the share-partitions that deliver no further records.

@@ -1,0 +1,71 @@
+//! The refresh of a follower's log that has missed a marker, which its leader has dropped with the aborted record.
+
+use ottla_commit_log::disk::{CrashImage, SimFault};
+
+use super::*;
+
+/// Returns the follower's log, and the leader's batches.
+fn outdated_log() -> (SimDisk, LogDir, Log, Vec<Batch>) {
+    let (disk, dir, mut log) = new_log(&settings());
+    append(&mut log, producer_batch(1, 0, 0, 1, true));
+    (0..12).for_each(|n| _ = append(&mut log, batch(1, 3, NOW.0 + n)));
+    settle(&dir, &mut log);
+    log.mark_outdated().unwrap();
+    assert_eq!(log.last_stable_offset(), Offset::ZERO);
+    let source = all(&log).split_off(1);
+    (disk, dir, log, source)
+}
+
+/// Refreshes an outdated log and rebuilds its producer state, as a broker does. `meanwhile` precedes the swap.
+fn refresh(
+    dir: &LogDir,
+    log: &mut Log,
+    source: &[Batch],
+    meanwhile: fn(&mut Log),
+) -> Result<(), StorageError> {
+    if let Some(mut repair) = log.refresh() {
+        let end = log.close_segments_below(Offset::MAX, NOW)?;
+        source_batches(source, &(Offset::ZERO..end)).iter().try_for_each(|batch| repair.add(batch))?;
+        repair.replace_prefix(end);
+        log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))?;
+        dir.checkpoint_recovery_points()?;
+        let rewritten = log.rewrite_job(repair, NOW).unwrap().run()?.unwrap();
+        meanwhile(log);
+        log.put_repaired(rewritten)?;
+    }
+    while let Some(job) = log.reindex_job() {
+        log.complete_reindex(job.run())?;
+    }
+    Ok(())
+}
+
+#[test]
+fn refresh_ends_the_open_transaction_despite_a_crash_at_any_step() {
+    let (original, dir, log, source) = outdated_log();
+    stop(&dir, log);
+    let (disk, dir, mut log) = restart(&original, &settings());
+    let first = disk.operations();
+    refresh(&dir, &mut log, &source, |_| ()).unwrap();
+    assert!(disk.operations() > first + 20);
+    for stop_at in first..=disk.operations() {
+        let (disk, dir, mut log) = restart(&original, &settings());
+        disk.inject(SimFault::StopAt(stop_at));
+        let _ = refresh(&dir, &mut log, &source, |_| ());
+        for image in [CrashImage::ProcessKilled, CrashImage::LoseUnsynced, CrashImage::Torn(stop_at)] {
+            let what = format!("stopped at {stop_at}, {image:?}");
+            let (_, dir, mut log) = restart(&disk.crash(image), &settings());
+            assert!(all(&log).ends_with(&source), "{what}");
+            refresh(&dir, &mut log, &source, |_| ()).expect(&what);
+            assert!(!log.is_outdated(), "{what}");
+            assert_eq!((all(&log), committed(&log)), (source.clone(), source.clone()), "{what}");
+        }
+    }
+}
+
+#[test]
+fn refresh_is_void_if_the_follower_is_absent_again_before_the_swap() {
+    let (_disk, dir, mut log, source) = outdated_log();
+    let before = all(&log);
+    refresh(&dir, &mut log, &source, |log| log.mark_outdated().unwrap()).unwrap();
+    assert!(log.is_outdated() && all(&log) == before);
+}
