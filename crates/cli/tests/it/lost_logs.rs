@@ -56,6 +56,39 @@ fn partitions_wait_for_one_command_after_all_disks_were_replaced() {
 }
 
 #[test]
+fn partition_still_waits_after_its_replaced_logs_were_deleted_too() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    assert!(cluster.stop(5) && cluster.stop(4));
+    start_with_new_disks(&mut cluster, &BROKERS, &BROKERS);
+    await_problem(&cluster, "committed records of t-0 may be lost");
+    assert!(cluster.stop(5) && cluster.stop(4));
+    cluster.shell("rm -r a4/t-0 a5/t-0");
+    start_with_new_disks(&mut cluster, &[], &BROKERS);
+    await_problem(&cluster, "committed records of t-0 may be lost");
+}
+
+#[test]
+fn missing_only_replica_rejects_writes_although_little_evidence_is_left() {
+    let after_power_failure = "rm a4/.ottla-running";
+    let without_exact_listing =
+        "cp listing a4/.ottla-checks && printf '0\\n0\\n' > a4/replication-offset-checkpoint";
+    for script in [after_power_failure, without_exact_listing] {
+        let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+        cluster.run("topics create only --assignment 4");
+        let listing = cluster.path(4, "log").with_file_name("a4/.ottla-checks");
+        until(|| std::fs::read_to_string(&listing).is_ok_and(|it| it.contains("only")));
+        cluster.shell("cp a4/.ottla-checks listing");
+        assert!(cluster.stop(4));
+        start_with_new_disks(&mut cluster, &[], &[4]);
+        produce(&cluster.bootstrap(), "produce only", "x\n");
+        cluster.kill(&[4]);
+        cluster.shell(&format!("rm -r a4/only-0 && {script}"));
+        start_with_new_disks(&mut cluster, &[], &[4]);
+        await_problem(&cluster, "accepts no writes");
+    }
+}
+
+#[test]
 fn shorter_log_waits_for_an_operator_after_the_last_disk_in_sync_was_replaced() {
     let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
     assert!(cluster.stop(5));

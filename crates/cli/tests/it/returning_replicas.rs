@@ -2,7 +2,7 @@
 
 use ottla_poll::until;
 
-use crate::commands::{json, produce};
+use crate::commands::{file, json, produce, run};
 use crate::processes::{BROKERS, Cluster};
 
 /// Deletes the key `a` and changes `b` while broker 5 is down, and waits until the leader's keys are `compacted`.
@@ -47,6 +47,22 @@ fn follower_copies_its_log_again_if_it_may_have_missed_a_tombstone() {
 }
 
 #[test]
+fn follower_copies_its_old_log_again_after_it_was_removed_and_added() {
+    let mut cluster = compact_during_outage(0, "kb");
+    cluster.run("configs set topic c delete.retention.ms=3600000");
+    cluster.shell("touch -d yesterday a5/c-0/partition.metadata");
+    for replicas in ["[4]", "[4,5]"] {
+        let plan = file(&format!(
+            r#"{{"version":1,"partitions":[{{"topic":"c","partition":0,"replicas":{replicas}}}]}}"#
+        ));
+        cluster.run(&format!("reassign execute {}", plan.path().display()));
+        until(|| cluster.partition("c")["replicas"].to_string() == replicas);
+    }
+    return_and_lead(&mut cluster);
+    assert_eq!(keys(&cluster), "kb");
+}
+
+#[test]
 fn follower_keeps_its_log_after_a_short_absence() {
     let mut cluster = compact_during_outage(3_600_000, "kab");
     return_and_lead(&mut cluster);
@@ -59,10 +75,13 @@ fn outdated_follower_stays_the_source_for_its_leaders_repair() {
     assert!(cluster.stop(4));
     cluster.shell("sed -i 's/the kept value/the lost value/' a4/c-0/*.log");
     cluster.launch(&[4]);
-    until(|| cluster.passes("scrub run c") && cluster.log(4).contains("found damage"));
+    let values = |cluster: &Cluster| run(&cluster.bootstrap(), "consume c --until-end -f %s").stdout;
+    until(|| values(&cluster).is_empty() && cluster.log(4).contains("found damage"));
     cluster.launch(&[5]);
-    until(|| cluster.passes("cluster health"));
-    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+    until(|| {
+        cluster.passes("cluster health")
+            && String::from_utf8_lossy(&values(&cluster)).contains("the kept value")
+    });
 }
 
 #[test]
@@ -71,11 +90,11 @@ fn health_names_the_producers_that_wait_for_a_repair() {
     produce(&cluster.bootstrap(), "produce t", "the kept value\n");
     assert!(cluster.stop(5));
     cluster.write();
-    cluster.run("scrub run t");
+
     assert!(cluster.stop(4));
     cluster.shell("sed -i 's/the kept value/the lost value/' a4/t-0/*.log && rm a4/t-0/*.snapshot");
     cluster.launch(&[4]);
-    let health = || crate::commands::run(&cluster.bootstrap(), "cluster health").stdout;
+    let health = || run(&cluster.bootstrap(), "cluster health").stdout;
     until(|| String::from_utf8_lossy(&health()).contains("it rejects the idempotent producers"));
 }
 
@@ -90,8 +109,7 @@ fn removed_replica_leaves_its_kept_files_until_the_topic_is_deleted() {
     cluster.launch(&[4]);
     let kept = || json(&cluster.bootstrap(), "scrub status")["kept_files"].take();
     until(|| cluster.passes("cluster health") && kept()[0]["kind"] == "records");
-    let plan =
-        crate::commands::file(r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[5]}]}"#);
+    let plan = file(r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[5]}]}"#);
     cluster.run(&format!("reassign execute {}", plan.path().display()));
     cluster.await_log(4, "deleting the partition's log");
     assert!(cluster.run("cluster health --wait 60s").contains("broker 4 has removed offset 1 from t-0"));

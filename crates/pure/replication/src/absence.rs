@@ -71,7 +71,9 @@ impl Absence {
             && self.marks <= REPEATED_COPIES_MAX
             && self.copy_began.is_none_or(|began| steady - began >= limit_ms)
             && departure.or_else(last_written).is_none_or(|since| (now - since).abs() >= limit_ms);
-        self.marks += u32::from(is_outdated);
+        if is_outdated {
+            (self.marks, self.copy_began) = (self.marks + 1, Some(steady));
+        }
         is_outdated
     }
 }

@@ -517,8 +517,10 @@ impl Reconciler {
         let (recovery, elr) = (registration.leader_recovery_state, registration.elr.clone());
         let clean_elections = registration.clean_elections;
         let departure = registration.departures.time(self.broker.node_id);
+        let is_added = registration.adding_replicas.contains(&self.broker.node_id);
         handle.run_blocking(move |partition| {
-            (partition.clean_elections, partition.absence.departure) = (clean_elections, departure);
+            partition.clean_elections = clean_elections;
+            partition.set_departure(departure, is_added);
             partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());

@@ -237,8 +237,8 @@ impl Repairs {
     /// Returns the logs whose refresh is due.
     fn outdated_logs(&self) -> Vec<(Arc<PartitionHandle>, Outdated)> {
         let table = self.partitions.table();
-        let online = table.partitions().filter(|handle| !handle.view().is_offline());
-        online.filter_map(|it| Some((it.clone(), it.view().outdated().filter(|it| it.is_due)?))).collect()
+        let followers = table.partitions().filter(|it| !it.view().is_offline() && !it.leadership().leads);
+        followers.filter_map(|it| Some((it.clone(), it.view().outdated().filter(|it| it.is_due)?))).collect()
     }
 
     /// Returns the segments with a range that `is_wanted`, and fails the directories that have too many unreadable

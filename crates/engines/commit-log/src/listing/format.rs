@@ -33,6 +33,8 @@ pub(crate) struct ListedLog {
     pub log_start: Offset,
     pub synced_end: Offset,
     pub lost_end: Offset,
+    /// Whether the log stands in for a lost one.
+    pub is_replacement: bool,
     pub epochs_checksum: u32,
     pub gaps: KnownGaps,
     pub scrub: ScrubState,
@@ -101,7 +103,7 @@ impl ListedLog {
         writeln!(text, " {} {}{run}", gaps.compacted_end, gaps.unordered_epochs_end)?;
         let last_pass = scrub.last_pass.unwrap_or(Millis::NONE);
         write!(text, "scrub {} {} {}", scrub.known_since.0, last_pass.0, u8::from(scrub.is_requested))?;
-        writeln!(text, " {}", self.lost_end)?;
+        writeln!(text, " {}{}", self.lost_end, if self.is_replacement { " 1" } else { "" })?;
         if let Some(ScrubPass { began, offsets }) = &scrub.pass {
             writeln!(text, "pass {} {} {}", offsets.start, offsets.end, began.0)?;
         }
@@ -128,6 +130,7 @@ impl ListedLog {
             log_start: fields.offset()?,
             synced_end: fields.offset()?,
             lost_end: Offset::ZERO,
+            is_replacement: false,
             epochs_checksum: fields.next()?,
             gaps: KnownGaps {
                 compacted_end: fields.offset()?,
@@ -147,6 +150,7 @@ impl ListedLog {
                 self.scrub.last_pass = Some(Millis(fields.next()?)).filter(|time| *time != Millis::NONE);
                 self.scrub.is_requested = fields.flag()?;
                 self.lost_end = fields.offset().unwrap_or_default();
+                self.is_replacement = fields.flag().unwrap_or_default();
             }
             "pass" => {
                 self.scrub.pass =

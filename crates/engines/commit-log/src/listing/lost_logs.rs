@@ -28,11 +28,15 @@ use crate::text_file::{read_lossy, read_topic_id};
 pub struct Traces {
     /// The partitions that have files of a log here.
     pub stored: BTreeSet<TopicPartition>,
-    /// The same for future logs, each with its topic id if that can be read.
+    /// The partitions that have a directory without any. A power failure can leave a new log so.
+    pub bare: BTreeSet<TopicPartition>,
+    /// The partitions that have files of a future log, each with its topic id if that can be read.
     pub futures: BTreeMap<TopicPartition, Option<Uuid>>,
     /// The logs of an exact listing.
     pub listed: Option<BTreeMap<TopicPartition, ListedTrace>>,
-    /// The logs that were created after that listing.
+    /// The logs of a listing that is not exact, as after an interrupted start. Each has existed, with this topic id.
+    pub once_listed: BTreeMap<TopicPartition, Uuid>,
+    /// The logs that were created after the listing.
     pub unlisted: BTreeSet<TopicPartition>,
     /// `None` if no broker has used the directory.
     pub high_watermarks: Option<OffsetCheckpoint>,
@@ -44,12 +48,14 @@ pub struct ListedTrace {
     pub topic_id: Uuid,
     pub synced_end: Offset,
     pub may_have_records: bool,
+    /// Whether it had already lost its last records, or had replaced a lost log.
+    pub has_lost_end: bool,
 }
 
 impl LogDir {
     /// Reads the traces. It must follow [`Self::begin_run`], and precede [`Self::load_all`].
     pub fn traces(&self) -> Result<Traces, StorageError> {
-        let (mut stored, mut futures) = (BTreeSet::new(), BTreeMap::new());
+        let (mut stored, mut bare, mut futures) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         for entry in self.disk().list(self.path()).during("list", || self.path().to_owned())? {
             let path = self.path().join(&entry.name);
             let (partition, is_future) = match PartitionDir::parse(&entry.name).filter(|_| entry.is_dir) {
@@ -63,20 +69,35 @@ impl LogDir {
                 futures.insert(partition, read_topic_id(self.disk(), &path)?);
             } else if has_files {
                 stored.insert(partition);
+            } else if !is_future {
+                bare.insert(partition);
             }
         }
         let (is_clean, is_of_last_run) = (self.clean_marker()?.is_some(), self.is_listing_of_last_run());
         let listed = self.shared.with_stored_checks(|file| {
             let logs = file.logs.iter().map(|(partition, log)| {
                 let (topic_id, synced_end) = (log.topic_id, log.synced_end);
-                let may_have_records = is_of_last_run || synced_end > Offset::ZERO;
-                (partition.clone(), ListedTrace { topic_id, synced_end, may_have_records })
+                let has_lost_end = log.is_replacement || log.lost_end > synced_end;
+                let may_have_records = is_of_last_run || has_lost_end || synced_end > Offset::ZERO;
+                (partition.clone(), ListedTrace { topic_id, synced_end, may_have_records, has_lost_end })
             });
             (is_of_last_run || is_clean && file.shutdown.is_some()).then(|| logs.collect())
         });
+        let once_listed = self.shared.with_stored_checks(|file| {
+            let logs = file.logs.iter().filter(|_| listed.is_none());
+            logs.map(|(partition, log)| (partition.clone(), log.topic_id)).collect()
+        });
         let text = read_lossy(self.disk(), &self.path().join(REPLICATION_CHECKPOINT))?;
         let high_watermarks = text.map(|text| checkpoint::parse_offsets(&text).unwrap_or_default());
-        Ok(Traces { stored, futures, listed, unlisted: self.shared.new_logs()?, high_watermarks })
+        Ok(Traces {
+            stored,
+            bare,
+            futures,
+            listed,
+            once_listed,
+            unlisted: self.shared.new_logs()?,
+            high_watermarks,
+        })
     }
 
     /// Takes over the entry of a log that an operator has moved here from `source`, whose listing is exact. The
@@ -158,6 +179,7 @@ fn lost_log(topic_id: Uuid, end: Offset, now: Millis) -> ListedLog {
         log_start: Offset::ZERO,
         synced_end: end,
         lost_end: Offset::ZERO,
+        is_replacement: false,
         epochs_checksum: EpochCache::default().checksum(),
         gaps: Default::default(),
         scrub: ScrubState { known_since: now, ..ScrubState::default() },

@@ -175,6 +175,7 @@ fn list(log: &LogStatus, starts: &OffsetCheckpoint) -> Option<ListedLog> {
         log_start: log.log_start_offset().max(starts.get(&log.partition).copied().unwrap_or(Offset::ZERO)),
         synced_end: log.synced_end(),
         lost_end: state.lost_end,
+        is_replacement: state.replacement.is_some(),
         epochs_checksum: log.epochs().checksum(),
         gaps: state.gaps.clone(),
         scrub: state.scrub.clone(),

@@ -12,6 +12,7 @@ use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::integrity::damage::{Damage, DamageKind, Flaw, Proof};
 use crate::listing::changes::Change;
 use crate::listing::checksums::Checksum;
+use crate::producer_state::ProducerStates;
 use crate::segment::{Segment, Staleness};
 
 impl Loader {
@@ -141,6 +142,8 @@ impl Loader {
             if let Some(last) =
                 self.segments.last().filter(|_| self.comparison.is_exact && self.options.is_only_replica)
             {
+                let producers = self.producers.as_ref().filter(|_| self.has_kept_acknowledged());
+                let known_end = producers.map_or(known_end, |it| known_end.max(room_for_markers(end, it)));
                 unless_disk_full(last.become_inactive())?;
                 self.segments.push(Arc::new(Segment::create(
                     &self.dir.context.files,
@@ -161,6 +164,12 @@ impl Loader {
         // After another crash, a torn write below the old recovery point would pass for damage.
         unless_disk_full(self.dir.lower_recovery_point(partition, end)).map(|()| end)
     }
+}
+
+/// Returns the least end of an open-ended loss after `end`. Each open transaction may have ended in it, and needs an
+/// offset for its marker, or its producer's next marker would decide it.
+fn room_for_markers(end: Offset, producers: &ProducerStates) -> Offset {
+    end + producers.open_transactions().len().max(1) as i64
 }
 
 impl Segment {
@@ -191,7 +200,8 @@ impl Log {
         if self.check_end_is_known().is_err() {
             return self.forget_lost_end();
         }
-        let end = self.lost_end().map_or(self.log_end_offset() + 1, |lost| lost.end);
+        let end = room_for_markers(self.log_end_offset(), &self.producers);
+        let end = self.lost_end().map_or(end, |lost| lost.end.max(end));
         self.has_unknown_end = true;
         self.add_lost_range(end, Proof::OpenEndedLoss, now)
     }

@@ -3,12 +3,12 @@
 //! Such a log stays complete and in use until a [refresh](crate::LogView::refresh) has replaced it by another replica's
 //! copy. An empty file keeps the state across a restart, because the evidence is in the fetch responses alone.
 
-use ottla_model::Offset;
+use ottla_model::{Millis, Offset};
 
 use super::Log;
 use crate::disk::OpenMode;
 use crate::error::{IoContext, StorageError};
-use crate::names::OUTDATED;
+use crate::names::{OUTDATED, PARTITION_METADATA};
 use crate::segment::remove_if_there;
 use crate::view::Outdated;
 
@@ -16,6 +16,16 @@ impl Log {
     /// Returns whether the log is [outdated](crate::LogStatus::outdated), without taking a lock.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated
+    }
+
+    /// Returns whether a refresh is in progress.
+    pub fn is_refreshing(&self) -> bool {
+        self.is_outdated && self.integrity.rewrites.is_repairing()
+    }
+
+    /// Returns when this replica was created, if its directory shows that.
+    pub fn created_at(&self) -> Option<Millis> {
+        self.files().disk().modified_ms(&self.path.join(PARTITION_METADATA)).ok().map(Millis)
     }
 
     /// Records durably that the log is outdated. After an error other than a full disk, the log is offline.
@@ -35,8 +45,7 @@ impl Log {
     pub(super) fn set_outdated(&mut self) {
         self.is_outdated = true;
         let outdated = &mut self.integrity.state.lock().outdated;
-        *outdated =
-            Some(Outdated { marks: outdated.as_ref().map_or(0, |it| it.marks + 1), ..Outdated::default() });
+        *outdated = Some(Outdated::after(outdated.as_ref()));
     }
 
     /// Makes the refresh of an outdated log due, and wakes the [watcher](crate::DamageWatcher). An empty log needs

@@ -38,6 +38,10 @@ impl Log {
     /// many. Files are renamed now and removed by [`Log::delete_job`] after `file.delete.delay.ms`.
     pub fn apply_retention(&mut self, now: Millis) -> Result<usize, StorageError> {
         self.check_online()?;
+        // A refresh replaces the segments that it began with, and would never end if they kept changing.
+        if self.is_refreshing() && !self.is_disk_full() {
+            return Ok(0);
+        }
         let result = self.retain_segments(now);
         self.or_offline(result)
     }

@@ -140,7 +140,7 @@ impl Log {
         })
     }
 
-    /// Makes sure that a valid producer snapshot is at `offset`, before the segments below it are deleted.
+    /// Makes sure that a valid producer snapshot at `offset` is durable, before the segments below it are deleted.
     ///
     /// A crash or a full disk can leave a segment without one. Recovery would then take a transaction that began in the
     /// tier to begin at `offset`, and if that is aborted, its earlier records would be read as committed.
@@ -148,7 +148,8 @@ impl Log {
         let bytes = SnapshotSource::of(self, offset, now).read()?;
         let (disk, path) =
             (self.dir.context.files.disk(), self.path.join(offset_file(offset, names::SNAPSHOT)));
-        if read_file(disk, &path).is_ok_and(|stored| stored == bytes) && self.snapshots.contains(&offset) {
+        let is_synced = self.snapshots.contains(&offset) && offset <= self.recovery_point();
+        if is_synced && read_file(disk, &path).is_ok_and(|stored| stored == bytes) {
             return Ok(());
         }
         write_file_atomically(disk, &path, &bytes).during("write", || path.clone())?;

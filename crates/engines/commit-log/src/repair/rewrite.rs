@@ -11,7 +11,7 @@ use super::output::{NewSegments, Output, SEGMENT_BYTES_MAX};
 use super::{Holes, Patch, Repair};
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::integrity::damage::{DamageKind, Flaw};
+use crate::integrity::damage::{DamageKind, Flaw, Proof};
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::known_gaps::empty_batch;
@@ -186,7 +186,10 @@ impl RewriteJob {
                     if given_up.iter().any(|it| it.start <= hole.start && hole.end <= it.end) =>
                 {
                     let endings = self.endings(patch, position, &hole, output)?;
-                    notes.doubts.extend(endings.cover(output, hole.clone(), &self.last_open)?);
+                    let unknown = BTreeMap::new();
+                    let last_open =
+                        if damage.proof == Proof::OpenEndedLoss { &unknown } else { &self.last_open };
+                    notes.doubts.extend(endings.cover(output, hole.clone(), last_open)?);
                     lost.push(hole);
                 }
                 _ if *holes == Holes::Confirmed && damage.kind() == DamageKind::Gap

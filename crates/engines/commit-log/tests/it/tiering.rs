@@ -1,5 +1,6 @@
 //! A tiered log has two starts, and keeps both through retention, restarts and truncation.
 
+use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::producer_state::decode_snapshot;
 use ottla_commit_log::{
     Disk, ExportedSegment, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, SyncKind,
@@ -75,6 +76,22 @@ fn transaction_that_began_in_the_tier_keeps_its_first_offset_although_a_snapshot
         producers.iter().map(|it| it.current_txn_first_offset).collect::<Vec<_>>(),
         [-1, -1, -1, -1, 0]
     );
+}
+
+#[test]
+fn producers_of_locally_deleted_segments_survive_a_power_failure() {
+    let config = tiered(-1, 1);
+    let (disk, dir, mut log) = new_log(&config);
+    checkpoint(&dir, &mut log);
+    for sequence in 0..15 {
+        stage(&mut log, producer_batch(1, 0, sequence, 1, true), 0, CLIENT);
+        log.write_staged().unwrap();
+    }
+    log.set_high_watermark(Offset(15));
+    retain(&mut log, 10);
+    disk.sync_dir(log.path()).unwrap();
+    let stored = read(&disk.crash(CrashImage::LoseUnsynced), "00000000000000000010.snapshot");
+    assert_eq!(decode_snapshot(&stored).unwrap().last().map(|it| it.current_txn_first_offset), Some(0));
 }
 
 /// KAFKA-15351

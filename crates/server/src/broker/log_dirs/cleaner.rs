@@ -161,7 +161,13 @@ impl Cleaner {
         };
         let cleaned = clean(&candidate, settings.limits, &mut pace).await;
         let key = key(&candidate.handle);
-        if let Err(error) = cleaned {
+        // The refresh of an outdated log stops its cleaning, which is no fault.
+        let has_yielded = |it: &StorageError| {
+            matches!(it, StorageError::Damaged { .. }) && candidate.handle.view().outdated().is_some()
+        };
+        if cleaned.as_ref().is_err_and(has_yielded) {
+            failed.push(key);
+        } else if let Err(error) = cleaned {
             warn!(partition = %candidate.handle.name, %error, "cannot compact the log");
             if error.is_failed_disk() {
                 self.log_dirs.fail(candidate.handle.dir_id, &error);

@@ -108,6 +108,7 @@ impl Partition {
             return Ok(self.follower_log());
         }
         if mem::replace(&mut self.replicated_in, replicated.epoch) != replicated.epoch {
+            self.log.reset_refresh_failures();
             self.absence.has_lost_records |= self.log.lost_end().is_some();
             self.log.forget_lost_end()?;
         }

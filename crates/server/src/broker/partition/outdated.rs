@@ -17,6 +17,13 @@ use super::follower_task::Replicated;
 use super::replica::Partition;
 
 impl Partition {
+    /// Records when this replica has left the ISR and the ELR, or was added by the reassignment in progress.
+    pub fn set_departure(&mut self, time: Option<Millis>, is_added: bool) {
+        // A broker that was down may still have its log from before an earlier removal.
+        let created_at = is_added.then(|| self.log.created_at()).flatten();
+        self.absence.departure = time.map(|time| created_at.map_or(time, |created_at| created_at.min(time)));
+    }
+
     /// Marks the log as outdated if a response shows that. It must precede the append of the response's batches.
     pub(super) fn check_absence(&mut self, replicated: &Replicated, now: Millis) -> Result<(), StorageError> {
         let mut next = self.log.log_end_offset();
@@ -52,8 +59,7 @@ impl Partition {
     pub(super) fn hold_back(&mut self, replicated: &mut Replicated) -> Result<bool, StorageError> {
         let (batches, high_watermark) = (&mut replicated.batches, replicated.high_watermark);
         // A source sends only committed records, and its high watermark may be waiting for this very follower.
-        if self.log.log_end_offset() >= high_watermark
-            || self.log.outdated().is_some_and(|it| it.lacks_source)
+        if self.log.log_end_offset() >= high_watermark || self.log.outdated().is_some_and(|it| it.may_join())
         {
             self.log.request_refresh()?;
             return Ok(false);
@@ -67,14 +73,18 @@ impl Partition {
         Ok(count == 0)
     }
 
-    /// Ends the wait of an outdated replica that is elected, because its log is now the partition's.
-    pub(super) fn lead_outdated(&mut self) {
+    /// Reports that an outdated replica is elected. It stays outdated until it follows again, if it ever can.
+    pub(super) fn lead_outdated(&mut self, replica_count: usize) {
         let partition = &self.handle.name;
-        if self.log.is_outdated() {
+        if !self.log.is_outdated() {
+            return;
+        } else if !self.handle.leadership().leads {
             warn!(%partition, "leading with a log that may have missed tombstones, so deleted keys can return");
-            if let Err(error) = self.log.forget_outdated() {
-                warn!(%partition, %error, "cannot remove the mark of an outdated log");
-            }
+        }
+        if replica_count == 1
+            && let Err(error) = self.log.forget_outdated()
+        {
+            warn!(%partition, %error, "cannot remove the mark of an outdated log");
         }
     }
 }

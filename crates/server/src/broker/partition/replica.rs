@@ -152,7 +152,7 @@ pub struct Partition {
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
-    pub absence: Absence,
+    pub(super) absence: Absence,
     /// `unclean.leader.election.enable`
     pub(super) is_unclean: bool,
     /// Whether this follower has stopped, because the disk has no room for the records that it must keep aside.
@@ -321,7 +321,7 @@ impl Partition {
         self.report_epoch_ahead(registration.leader_epoch);
         self.leave_lost_end_to_source();
         if registration.leader == self.context.node_id {
-            self.lead_outdated();
+            self.lead_outdated(registration.replicas.len());
             self.truncate_lost_tail(registration.replicas.len());
             self.continue_after_lost_end(registration.replicas.len());
         }

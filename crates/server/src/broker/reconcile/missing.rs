@@ -67,8 +67,8 @@ enum Fate {
     Listed(usize, Offset),
     /// This directory has a high watermark for it.
     Checkpointed(usize, Offset),
-    /// The directory that the metadata names has been replaced, emptied or given up, or has had the log only
-    /// briefly. This one takes the log.
+    /// The directory that the metadata names has been replaced, emptied or given up, or shows only that it has had
+    /// the log. This one takes the log.
     Displaced(usize),
     /// The metadata names no directory, and this one has never been used. A restore begins so.
     Unassigned(usize),
@@ -79,6 +79,10 @@ struct Assigned<'a> {
     name: TopicPartition,
     topic_id: Uuid,
     known: &'a PartitionRegistration,
+    /// Whether its directory is left, without the files of a log.
+    is_bare: bool,
+    /// Whether a listing shows that its log had already lost its end.
+    had_lost_end: bool,
 }
 
 /// Returns whether a log continues after what the store or a mirror's source has.
@@ -135,7 +139,12 @@ impl Reconciler {
                     Fate::New if !has_future => warn_of_empty_restart(&name),
                     fate => {
                         let settings = TopicSettings::resolve(layers, image, &topic.name);
-                        let replica = Assigned { name, topic_id: topic.id, known };
+                        let is_bare = readable.iter().any(|(_, it)| it.bare.contains(&name));
+                        let had_lost_end = readable
+                            .iter()
+                            .filter_map(|(_, it)| it.listed.as_ref()?.get(&name))
+                            .any(|it| it.has_lost_end);
+                        let replica = Assigned { name, topic_id: topic.id, known, is_bare, had_lost_end };
                         self.add_lost_log(&mut lost, replica, &settings, (fate, has_future));
                     }
                 }
@@ -151,7 +160,7 @@ impl Reconciler {
     fn add_lost_log(
         &self,
         lost: &mut LostLogs,
-        Assigned { name, topic_id, known }: Assigned<'_>,
+        Assigned { name, topic_id, known, is_bare, had_lost_end }: Assigned<'_>,
         settings: &TopicSettings,
         (fate, has_future): (Fate, bool),
     ) {
@@ -177,10 +186,16 @@ impl Reconciler {
             substitutes.listed.push((name.clone(), topic_id));
         }
         // The listing of a clean shutdown has the very end.
-        let is_end_known =
-            is_listed && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
+        let is_end_known = is_listed
+            && !had_lost_end
+            && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
         if is_only && (!is_tiered || is_end_known) && !has_complete_source {
-            substitutes.unlisted.extend((!is_listed).then_some((name, topic_id, reached.max(Offset(1)))));
+            if !is_listed {
+                substitutes.unlisted.push((name, topic_id, reached.max(Offset(1))));
+            } else if !is_end_known && !is_bare {
+                // A power failure would explain the loss of unsynced records, but not that of a listed directory.
+                substitutes.replacements.push((name, topic_id));
+            }
         } else if is_decisive(known, node_id)
             && !has_complete_source
             && !is_end_known
@@ -192,7 +207,7 @@ impl Reconciler {
             substitutes.replacements.push((name, topic_id));
         } else if has_other_in_sync(known, node_id) {
             lost.replicated += 1;
-        } else {
+        } else if !is_end_known || is_only {
             warn_of_empty_restart(&name);
             substitutes.noted.extend((!is_only && !is_listed).then_some(name));
         }
@@ -238,9 +253,11 @@ impl Reconciler {
         let fate_in = |(at, traces): &(usize, Traces)| match (&traces.listed, &traces.high_watermarks) {
             _ if traces.unlisted.contains(name) => Some(Fate::Displaced(*at)),
             (Some(_), _) => None,
-            (None, Some(ends)) => {
-                ends.get(name).filter(|end| **end > Offset::ZERO).map(|end| Fate::Checkpointed(*at, *end))
-            }
+            (None, Some(ends)) => match ends.get(name) {
+                Some(end) if *end > Offset::ZERO => Some(Fate::Checkpointed(*at, *end)),
+                _ => (traces.once_listed.get(name) == Some(&topic_id) && !traces.bare.contains(name))
+                    .then_some(Fate::Displaced(*at)),
+            },
             (None, None) if is_unknown => Some(Fate::Unassigned(*at)),
             (None, None) => Some(Fate::Displaced(*at)),
         };

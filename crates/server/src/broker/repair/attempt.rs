@@ -272,9 +272,9 @@ impl<'a> Attempt<'a> {
         let kind = match damage.flaw {
             Flaw::Epoch => RangeKind::Epoch,
             Flaw::Gap if damage.proof == Proof::None => RangeKind::Gap,
-            // An operator may delete the oldest segments to make room.
+            // An operator may delete the oldest segments to make room. After tiered ones, they are not the oldest.
             Flaw::MissingFile
-                if view.known_gaps().covers(&(view.local_start_offset()..damage.offsets.start)) =>
+                if view.known_gaps().covers(&(view.log_start_offset()..damage.offsets.start)) =>
             {
                 RangeKind::Gap
             }

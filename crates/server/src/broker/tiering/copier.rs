@@ -31,8 +31,8 @@ struct Attempt {
     is_sent: bool,
     /// Whether they are confirmed, after which COPY_FINISHED may have been written.
     is_uploaded: bool,
-    /// Why the segment could not be read, and when.
-    damage: Option<(String, Instant)>,
+    /// Why the segment could not be read, when, and after how many changes of the log. A repair is such a change.
+    damage: Option<(String, Instant, u64)>,
 }
 
 impl Copier {
@@ -50,8 +50,9 @@ impl Copier {
         }) {
             self.abandon(shared);
         }
-        if let Some(Attempt { damage: Some((cause, at)), .. }) = &self.0
+        if let Some(Attempt { damage: Some((cause, at, changes)), .. }) = &self.0
             && at.elapsed() < DAMAGE_PAUSE
+            && handle.view().changes() == *changes
         {
             return Err(TierError::Damaged(cause.clone()));
         }
@@ -127,7 +128,7 @@ impl Copier {
             Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {
                 // Damage that the log has recorded fails the next export at once, until it is repaired.
                 let is_recorded = handle.view().needs_repair() || handle.view().changes() != changes;
-                attempt.damage = (!is_recorded).then(|| (cause.clone(), Instant::now()));
+                attempt.damage = (!is_recorded).then(|| (cause.clone(), Instant::now(), changes));
                 return Err(TierError::Damaged(cause));
             }
             Err(UploadError::Local(_) | UploadError::Misdescribed) => false,

@@ -75,3 +75,15 @@ fn lost_tail_without_an_open_transaction_needs_no_operator() {
     confirm_gaps(&dir, &mut log);
     assert_eq!((visible(&log), log.log_end_offset()), (vec![21, 22, 25, 26], Offset(28)));
 }
+
+#[test]
+fn open_ended_loss_has_room_to_end_every_open_transaction() {
+    let (_disk, dir, mut log) = running(&settings());
+    let start = log.log_end_offset();
+    (7..10).for_each(|producer| _ = stage(&mut log, producer_batch(producer, 0, 0, 1, true), 2, CLIENT));
+    settle(&dir, &mut log);
+    log.stop_at_unknown_end(NOW).unwrap();
+    lead(&mut log);
+    give_up(&dir, &mut log).unwrap();
+    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (start + 6, start + 6));
+}

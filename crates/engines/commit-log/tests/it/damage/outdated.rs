@@ -69,3 +69,24 @@ fn refresh_is_void_if_the_follower_is_absent_again_before_the_swap() {
     refresh(&dir, &mut log, &source, |log| log.mark_outdated().unwrap()).unwrap();
     assert!(log.is_outdated() && all(&log) == before);
 }
+
+#[test]
+fn retention_waits_for_a_refresh() {
+    let (_disk, dir, mut log, source) = outdated_log();
+    let second = log.segment_sizes()[1].0;
+    log.increment_log_start(second);
+    refresh(&dir, &mut log, &source, |log| assert_eq!(log.apply_retention(NOW).unwrap(), 0)).unwrap();
+    assert!(!log.is_outdated() && log.apply_retention(NOW).unwrap() > 0);
+}
+
+#[test]
+fn follower_may_join_after_many_failures_under_one_leader() {
+    let (_disk, _dir, log, _) = outdated_log();
+    let may_join_after = |count| {
+        (0..count).for_each(|_| log.set_refresh_failure("no room".to_owned(), false));
+        log.outdated().unwrap().may_join()
+    };
+    assert!(!may_join_after(7));
+    log.reset_refresh_failures();
+    assert!(!may_join_after(7) && may_join_after(1));
+}

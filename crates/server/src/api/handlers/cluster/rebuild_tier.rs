@@ -34,7 +34,10 @@ pub async fn handle(
     }
     let (mut wait, mut steps) = (LogWait::new(&broker.partitions), Vec::new());
     for ExtendedRebuildPartition { topic_id, partition_index, log_start_offset, conflict } in partitions {
-        wait.ready(TopicRef::Id(topic_id), partition_index).await;
+        // A leader that waits for its tier may be waiting for this very request.
+        if !broker.partitions.by_id(topic_id, partition_index).is_ok_and(|it| it.awaited_epoch().is_some()) {
+            wait.ready(TopicRef::Id(topic_id), partition_index).await;
+        }
         let found = broker.partitions.by_id(topic_id, partition_index);
         let found = found.and_then(|it| {
             if it.view().is_tiered() { Ok(it) } else { Err(ErrorCode::InvalidTopicException) }

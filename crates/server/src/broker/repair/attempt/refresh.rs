@@ -11,6 +11,8 @@ use super::{Attempt, GRACE, Target};
 use crate::broker::repair::rewrite::{close_segments_below, rewrite, swap};
 use crate::broker::repair::sources::DENIED;
 
+const CHANGED: &str = "the log has changed during the copy";
+
 /// Why the log has not been replaced.
 struct Failure {
     cause: String,
@@ -27,12 +29,9 @@ impl Failure {
 impl Attempt<'_> {
     /// Refreshes the log, or records why that has failed.
     pub async fn refresh(mut self) {
-        let (handle, Some(mut repair)) = (self.handle, self.handle.refresh()) else { return };
+        let handle = self.handle;
         self.sources.grace_end = Instant::now() + GRACE;
-        let result = match self.copy_log(&mut repair).await {
-            Ok(Ok(source)) => self.install_copy(repair).map(|installed| installed.map(|()| source)),
-            failed => failed,
-        };
+        let result = self.replace_log().await;
         let Failure { cause, lacks_source } = match result {
             Ok(Ok(source)) => {
                 return info!(partition = %handle.name, %source, "replaced the outdated log by a new copy");
@@ -51,6 +50,26 @@ impl Attempt<'_> {
         handle.view().set_refresh_failure(cause, lacks_source);
     }
 
+    /// Returns the source of the new copy.
+    async fn replace_log(&mut self) -> Result<Result<Source, Failure>, StorageError> {
+        // The batches are collected in a file, from which the new segments are written. The check precedes the
+        // refresh, which stops the cleaner.
+        let needed_bytes = 2 * self.handle.view().size_bytes();
+        if self.dir.is_full() || self.dir.space()?.1 < needed_bytes {
+            let (dir, mib) = (self.dir.path().display(), needed_bytes.div_ceil(1 << 20));
+            // Only an operator can make room, so this never lets the replica join with its old log.
+            self.handle.view().reset_refresh_failures();
+            return Ok(Err(Failure::passing(format!(
+                "{dir} needs {mib} MiB of free space; free it, or stop the broker and delete the partition's directory"
+            ))));
+        }
+        let Some(mut repair) = self.handle.refresh() else { return Ok(Err(Failure::passing(CHANGED))) };
+        match self.copy_log(&mut repair).await? {
+            Ok(source) => Ok(self.install_copy(repair)?.map(|()| source)),
+            failed => Ok(failed),
+        }
+    }
+
     /// Collects the batches of all present offsets from one source, and returns that source.
     async fn copy_log(&mut self, repair: &mut Repair) -> Result<Result<Source, Failure>, StorageError> {
         let (epoch, mut sources) = match self.list_sources(repair).await {
@@ -58,14 +77,7 @@ impl Attempt<'_> {
             Err(status) => return Ok(Err(Failure::passing(status.cause.unwrap_or_default()))),
         };
         sources.retain(|source| matches!(source, Source::InSync(_)));
-        // The batches are collected in a file, from which the new segments are written.
-        let needed_bytes = 2 * self.handle.view().size_bytes();
-        if self.dir.is_full() || self.dir.space()?.1 < needed_bytes {
-            let (dir, mib) = (self.dir.path().display(), needed_bytes.div_ceil(1 << 20));
-            return Ok(Err(Failure::passing(format!(
-                "{dir} needs {mib} MiB of free space; free it, or stop the broker and delete the partition's directory"
-            ))));
-        }
+
         let (mut causes, mut lacks_source) = (Vec::new(), !sources.is_empty());
         for source in sources {
             match self.copy_from(repair, source).await? {
@@ -100,12 +112,14 @@ impl Attempt<'_> {
                 return Ok(Ok(()));
             }
         }
-        let cause = self.sources.causes.get(&source).map_or("has no intact copy", String::as_str);
+        let lack =
+            if is_blocked { "has no intact copy" } else { "lacks some offsets, or has just deleted them" };
+        let cause = self.sources.causes.get(&source).map_or(lack, String::as_str);
         Ok(Err(Failure { cause: cause.to_owned(), lacks_source: is_blocked || cause == DENIED }))
     }
 
     fn install_copy(&self, repair: Repair) -> Result<Result<(), Failure>, StorageError> {
-        let changed = || Failure::passing("the log has changed during the copy");
+        let changed = || Failure::passing(CHANGED);
         run_long_here(|| {
             let first = self.handle.view().segment_sizes()[0].0;
             let Some(rewritten) = rewrite(self.handle, self.dir, first, repair)? else {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_auth::acl::Operation::{Describe, DescribeConfigs};
 use ottla_auth::acl::{GROUP_PREFIX, PermissionType};
-use ottla_commit_log::Outdated;
+
 use ottla_metadata::topic_policies::{self, TopicPolicies};
 use ottla_metadata::{ConfigResource, MetadataImage};
 use ottla_protocol::api::diagnose::NodeFinding;
@@ -111,12 +111,15 @@ async fn hindered_replicas(broker: &Broker, access: Access<'_>) -> Vec<String> {
         table.partitions().filter(is_suspect).filter(|it| access.allows_topic(Describe, &it.name.topic));
     for handle in Vec::from_iter(suspects) {
         let name = &handle.name;
-        if let Some(Outdated { cause, lacks_source, .. }) = handle.view().outdated() {
-            let effect = match lacks_source {
-                true => "deleted keys can return if it leads",
+        if let Some(outdated) = handle.view().outdated() {
+            let effect = match outdated.may_join() {
+                _ if handle.leadership().leads => {
+                    "it may serve deleted keys; it copies the log again once another replica leads"
+                }
+                true => "deleted keys can return if it leads or supplies a repair",
                 false => "it joins the ISR after it has copied the log again",
             };
-            let cause = cause.map(|it| format!(". The copy has failed: {it}")).unwrap_or_default();
+            let cause = outdated.cause.map(|it| format!(". The copy has failed: {it}")).unwrap_or_default();
             messages.push(format!("{name} on broker {id} may have missed tombstones, so {effect}{cause}"));
         }
         let found = handle.run(|it| Ok((it.lacks_room, it.log.delays_producers()))).await;
