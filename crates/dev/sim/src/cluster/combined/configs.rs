@@ -8,6 +8,8 @@ use crate::cluster::topics::{
 };
 use crate::random::Random;
 
+const OVERLAP_ERROR_BYTES: i64 = 500;
+
 /// The session timeout and the rebalance timeout of every member.
 pub const TIMEOUT_MS: i32 = 2_000;
 pub const HEARTBEAT_INTERVAL_MS: i64 = 300;
@@ -157,7 +159,9 @@ pub fn of_topic(plan: &Plan, like: &str) -> (Vec<(&'static str, String)>, Policy
     let policy = Policy {
         is_compacted: has(Part::Compaction),
         retention_ms: has(Part::TimeRetention).then_some(RETENTION_MS),
-        retention_bytes: has(Part::SizeRetention).then_some(RETENTION_BYTES),
+        // The tier estimates from the offsets how many bytes the segments of two leaders have in common.
+        retention_bytes: has(Part::SizeRetention)
+            .then_some(RETENTION_BYTES - if has(Part::Tier) { OVERLAP_ERROR_BYTES } else { 0 }),
     };
     let deletes = policy.retention_ms.or(policy.retention_bytes).is_some() || plan.has(Part::DeleteRecords);
     let segment_bytes = Random::new(plan.seed ^ like.len() as u64).pick(&[700, 2_000, 2_000, 10_000]);
@@ -165,7 +169,7 @@ pub fn of_topic(plan: &Plan, like: &str) -> (Vec<(&'static str, String)>, Policy
         (true, "min.insync.replicas", plan.min_isr.to_string()),
         (true, "internal.segment.bytes", segment_bytes.to_string()),
         (true, "retention.ms", policy.retention_ms.unwrap_or(-1).to_string()),
-        (true, "retention.bytes", policy.retention_bytes.unwrap_or(-1).to_string()),
+        (true, "retention.bytes", policy.retention_bytes.map_or(-1, |_| RETENTION_BYTES).to_string()),
         (
             policy.is_compacted,
             "cleanup.policy",

@@ -80,10 +80,36 @@ pub fn strike(world: &mut World, state: &mut Combined, random: &mut Random, coun
             host.may_find_damage = true;
             state.doubtful.insert(id);
             state.harms.touch(id, partition, Cause::Damage);
+            if !host.is_up() && (state.plan.has_any(&POWER_FAILURES) || state.plan.has_any(&DISK_FAILURES)) {
+                extend_past_synced_ends(host, state);
+            }
             world.note(format!("{partition} on host {id} is damaged: {line}"));
         }
     }
     state.reassess(world, partition);
+}
+
+/// Records that a host which has lost its page cache ends each log at damage to its last synced batch. No checkpoint
+/// shows where that batch has ended, so recovery keeps the later ones aside.
+pub fn extend_past_synced_ends(host: &Host, state: &mut Combined) {
+    let damaged = state.harms.damaged_files().filter(|(harm, _)| harm.host == host.id);
+    for (partition, offsets) in
+        Vec::from_iter(damaged.map(|(harm, _)| (harm.partition, harm.offsets.clone())))
+    {
+        if let Some(copy) = Copy::of(host, partition)
+            && offsets.end >= checkpoints(host, &copy, partition).synced
+        {
+            state.harms.add(Harm {
+                host: host.id,
+                partition,
+                offsets: offsets.start..copy.end() + 1,
+                cause: Cause::Damage,
+                epochs: copy.epochs(),
+                tiered_end: 0,
+                mark: Mark::End { has_started: false },
+            });
+        }
+    }
 }
 
 /// Damages a replica at `offset`, which it chooses if there is none. Describes the damage, unless it has done nothing.

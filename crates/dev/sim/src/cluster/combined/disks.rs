@@ -44,6 +44,9 @@ pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]
         state.kept_files.retain(|(of, _), _| *of != id);
         state.has_lost_disk |= matches!(change, Change::Replace(_) | Change::GiveUp(_));
         record(host, state, cause, before, &after);
+        if cause == Cause::PowerFailure {
+            super::damage::extend_past_synced_ends(host, state);
+        }
     }
     for partition in state.all_partitions() {
         state.reassess(world, partition);

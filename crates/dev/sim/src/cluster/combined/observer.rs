@@ -191,8 +191,14 @@ pub fn observe_replicas(world: &World, state: &mut Combined) {
         if repairs > 0 {
             state.history.count(Event::Repair);
         }
-        for handle in broker.partitions.table().partitions().filter(|handle| !handle.view().is_offline()) {
-            if let Some(partition) = Partition::named(&handle.name.topic, handle.name.partition) {
+        for handle in broker.partitions.table().partitions() {
+            let Some(partition) = Partition::named(&handle.name.topic, handle.name.partition) else {
+                continue;
+            };
+            // A log may have committed records just before it went offline.
+            let committed = state.harms.committed.entry(partition).or_default();
+            *committed = handle.view().high_watermark().0.max(*committed);
+            if !handle.view().is_offline() {
                 observe_replica(state, host, partition, handle);
             }
         }
@@ -202,7 +208,7 @@ pub fn observe_replicas(world: &World, state: &mut Combined) {
 fn observe_replica(state: &mut Combined, host: &Host, partition: Partition, handle: &PartitionHandle) {
     let (id, view) = (host.id, handle.view());
     let raise = |known: &mut i64, offset: Offset| *known = offset.0.max(*known);
-    raise(state.harms.committed.entry(partition).or_default(), view.high_watermark());
+
     raise(state.history.causes.log_ends.entry(partition).or_default(), view.log_end_offset());
     let (start, local_start) = (view.log_start_offset().0, view.local_start_offset().0);
     state.see_log_start(id, partition, start);
@@ -226,7 +232,7 @@ fn observe_replica(state: &mut Combined, host: &Host, partition: Partition, hand
 
 fn false_alarm(state: &Combined, host: &Host, partition: Partition, damage: &Damage) -> Option<&'static str> {
     // Every read of a failed directory fails.
-    if host.dir_is_broken || host.disk_is_broken {
+    if host.dir_is_broken || host.disk_is_broken || state.may_seem_lost(partition) {
         return None;
     } else if !state.harms.touched.contains_key(&(host.id, partition)) {
         return Some("is damaged, although no fault has changed it");

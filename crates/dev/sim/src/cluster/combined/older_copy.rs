@@ -23,6 +23,7 @@ impl Run<'_, Combined> {
     pub(super) fn return_to_older_copy(&mut self, partition: Partition) -> Result<(), String> {
         let mut random = self.shared.lock().plan.stream(Part::OlderCopy);
         let (count, step) = (1 + random.number() % 20, random.pick(&[KEEP_LOG, KEEP_TIER]));
+        let losses = self.shared.lock().history.causes.losses.len();
         self.shut_down_all()?;
         let disks =
             Vec::from_iter(self.world.hosts.iter().map(|host| host.disk.crash(CrashImage::ProcessKilled)));
@@ -31,6 +32,10 @@ impl Run<'_, Combined> {
         self.complete(|session| produce(session, partition, count))?;
         self.await_sync()?;
         self.wait(|world, state| audit::garbage(world, state))?;
+        // After a loss, such as an unclean election in this restart, nothing shows that the new records are tiered.
+        if self.shared.lock().history.causes.losses.len() > losses {
+            return Ok(());
+        }
 
         self.shut_down_all()?;
         self.world.note(format!("all nodes return to the copy, in which {partition} ends at offset {end}"));

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_model::ErrorCode;
+use ottla_protocol::api::adopt_store::AdoptStoreRequest;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
@@ -56,8 +57,15 @@ pub async fn attend(mut session: Session) {
         let leaderless = leaderless(&session.state());
         for partition in leaderless.into_iter().filter(|_| is_impatient) {
             if may_need_election(&session.state(), partition) {
+                // Health names every partition without a leader.
+                session.state().named.insert(partition);
                 elect_unclean(&mut session, partition).await;
             }
+        }
+        if is_impatient
+            && session.state().history.causes.losses.iter().any(|it| it.cause == Cause::LostObject)
+        {
+            adopt_incomplete_store(&mut session).await;
         }
         let tiered = session.state().tiered();
         for partition in tiered.into_iter().filter(|_| round % 3 == 0) {
@@ -76,6 +84,19 @@ fn may_need_election(state: &Combined, partition: Partition) -> bool {
     state.harms.is_touched(partition)
         || causes.has_lost(partition)
         || state.has_lost_disk && causes.log_end(partition) == 0
+}
+
+/// Lets the brokers go on that take a store without their last segment for another copy of the store.
+async fn adopt_incomplete_store(session: &mut Session) {
+    for id in 1..=session.client.nodes {
+        let request = DescribeTieringRequest { topics: Some(Vec::new()), problems_only: true };
+        let outage = session.client.ask_private(id, &request).await.and_then(|it| it.store?.outage);
+        if outage.is_some_and(|it| it.contains("lacks this broker's last segment")) {
+            let request = AdoptStoreRequest { validate_only: false, accept_missing: true };
+            let response = session.client.ask_private(id, &request).await;
+            session.note(format!("host {id} adopts the store: {response:?}"));
+        }
+    }
 }
 
 /// Deletes the records that a follower waits for, if the store has lost them and the follower names that remedy.

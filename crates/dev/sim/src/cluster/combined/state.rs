@@ -181,8 +181,15 @@ impl Combined {
     /// Returns whether a damaged range may have no source: after a fault, a deletion or an unclean election.
     pub fn has_no_copy(&self, partition: Partition, offsets: &Range<i64>) -> bool {
         self.harms.is_destroyed(partition, offsets)
+            || self.may_seem_lost(partition)
             || self.log_starts.get(&partition).is_some_and(|start| offsets.start < *start)
             || self.history.causes.losses_of(partition).any(|loss| loss.cause == Cause::UncleanElection)
+    }
+
+    /// Returns whether a partition has had no records, which a broker with a new disk cannot know.
+    pub fn may_seem_lost(&self, partition: Partition) -> bool {
+        // The offset that stands for the unknown records counts as committed.
+        self.has_lost_disk && self.history.end(partition) == 0 && self.history.causes.log_end(partition) <= 1
     }
 
     /// Records the offsets of a partition whose last copy is gone.

@@ -7,6 +7,7 @@ use ottla_commit_log::disk::CrashImage;
 use ottla_metadata::PartitionRegistration;
 use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use ottla_protocol::Request;
+use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::api::scrub::{ACTION_RUN, ACTION_STATUS, ScrubRequest, ScrubResponse};
 use ottla_rpc::RpcNetwork;
 use ottla_store::MemoryStore;
@@ -31,6 +32,7 @@ pub const DAMAGED: i32 = 1;
 /// The scripts depend on no race, so time advances in larger steps than in a run with random faults.
 const STEP_MS: u64 = 10;
 const WAIT_MS_MAX: u64 = 20_000;
+const REPORTS_MS: u64 = 2_000;
 
 pub struct Site {
     pub setting: Setting,
@@ -150,6 +152,9 @@ impl Site {
 
     /// Waits until all replicas are in sync, and makes the damaged node their leader.
     pub fn elect_damaged(&mut self) -> Result<(), String> {
+        if self.setting.replicas == Replicas::LeadsNext && !self.setting.has_elr {
+            self.continue_without_lost_logs()?;
+        }
         self.await_partitions("all replicas are in sync", |it| {
             it.has_leader() && it.isr.len() == it.replicas.len()
         })?;
@@ -160,6 +165,29 @@ impl Site {
             (client, ())
         });
         self.await_partitions("the damaged node leads", |it| it.leader.0 == DAMAGED)
+    }
+
+    /// Requests an unclean election for each partition whose last in-sync replica has lost its whole log.
+    fn continue_without_lost_logs(&mut self) -> Result<(), String> {
+        let is_waiting = |site: &Self, topic: &str| {
+            let node = site.hosts[DAMAGED as usize - 1].live_node();
+            node.is_some_and(|it| {
+                it.broker().partitions.by_name(topic, 0).is_ok_and(|it| it.view().is_replacement())
+            })
+        };
+        self.wait("all nodes run", |site| {
+            site.hosts.iter().all(|it| !it.is_up() || it.live_node().is_some())
+        })?;
+        let waiting = Vec::from_iter(TOPICS.into_iter().filter(|topic| is_waiting(self, topic)));
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        // The election considers only the logs that have been reported.
+        self.advance(REPORTS_MS);
+        let wanted = |topic: &str| TopicPartitions { topic: topic.into(), partitions: vec![0] };
+        let topic_partitions = Some(waiting.into_iter().map(wanted).collect());
+        let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 1_000 };
+        self.call(DAMAGED, request, 2).map(drop)
     }
 
     pub fn call<R: Request>(&mut self, id: i32, request: R, version: i16) -> Result<R::Response, String> {
