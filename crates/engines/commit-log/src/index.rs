@@ -357,6 +357,8 @@ impl<E: IndexEntry> SparseIndex<E> {
         match self.file.get() {
             Ok(file) => {
                 let len = (state.flushed * E::BYTES) as u64;
+                // Recovery keeps entries that the killed process may not have synced.
+                state.unsynced |= len > 0;
                 if file.len()? != len {
                     (state.unsynced, state.truncated) = (true, true);
                     file.set_len(len)?;

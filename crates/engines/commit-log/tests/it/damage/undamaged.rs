@@ -115,3 +115,20 @@ fn compaction_truncation_retention_moves_and_crashes_yield_no_finding() {
         }
     }
 }
+
+#[test]
+fn closing_time_index_entry_from_before_a_kill_survives_a_later_power_failure() {
+    let config = LogConfig { index_interval_bytes: 4096, ..settings() };
+    let (disk, dir, mut log) = new_log(&config);
+    append(&mut log, batch(1, 3, NOW.0));
+    settle(&dir, &mut log);
+    log.close_segments_below(Offset(1), NOW).unwrap();
+    log.write_staged().unwrap();
+    let disk = disk.kill();
+    let dir = open_dir(disk.clone(), dir.path());
+    let mut log = load_dir(&dir, &config).logs.pop().unwrap();
+    append(&mut log, batch(1, 3, NOW.0 + 1));
+    settle(&dir, &mut log);
+    let after = disk.crash(ottla_commit_log::disk::CrashImage::LoseUnsynced);
+    assert_eq!(read(&after, "00000000000000000000.timeindex").len(), 12);
+}
