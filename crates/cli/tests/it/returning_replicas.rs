@@ -56,7 +56,7 @@ fn follower_copies_its_old_log_again_after_it_was_removed_and_added() {
             r#"{{"version":1,"partitions":[{{"topic":"c","partition":0,"replicas":{replicas}}}]}}"#
         ));
         cluster.run(&format!("reassign execute {}", plan.path().display()));
-        until(|| cluster.partition("c")["replicas"].to_string() == replicas);
+        ottla_poll::until_eq(replicas.to_owned(), || cluster.partition("c")["replicas"].to_string());
     }
     return_and_lead(&mut cluster);
     assert_eq!(keys(&cluster), "kb");

@@ -455,6 +455,7 @@ impl LogDir {
         let path = self.path().join(log.partition().to_string());
         self.disk().rename(log.path(), &path).during("rename", || log.path().to_owned())?;
         self.sync()?;
+        self.shared.move_kept_files(log.path(), &path);
         log.moved_to(path);
         self.register(log);
         self.shared.record_new_log(log.partition())

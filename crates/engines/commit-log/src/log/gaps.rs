@@ -30,6 +30,8 @@ use crate::segment::{Segment, Staleness};
 pub(super) struct Gaps {
     /// The first gap that may be lost data.
     pub unconfirmed: Option<Offset>,
+    /// The first of those that compaction does not explain.
+    pub unexplained: Option<Offset>,
     /// The first gap that is known to be lost data. It is never before `unconfirmed`.
     pub lost_tail: Option<Offset>,
 }
@@ -88,6 +90,9 @@ impl Loader {
                 tracing::warn!(path = %path.display(), from = %end, to = %next_base,
                     "offsets are missing after the segment; keeping the segments that follow the gap");
             }
+            if is_lost_tail || is_loss || !self.config.cleanup_compact {
+                gaps.unexplained.get_or_insert(end);
+            }
             if gaps.unconfirmed.is_none() {
                 gaps.unconfirmed = Some(end);
                 unless_disk_full(RollMarker::of(segment).create(disk, &self.path, &mut self.roll_markers))?;
@@ -96,6 +101,7 @@ impl Loader {
         if let Some(from) = self.gap_before_last.filter(|from| *from >= log_start) {
             tracing::warn!(%partition, %from, "offsets are missing before the last batch, whose base offset may be damaged");
             gaps.unconfirmed.get_or_insert(from);
+            gaps.unexplained.get_or_insert(from);
         }
         Ok(gaps)
     }
@@ -123,6 +129,7 @@ impl Log {
 
     pub(super) fn set_gaps(&mut self, gaps: Gaps) {
         self.lost_tail = gaps.lost_tail;
+        self.integrity.state.lock().unexplained_gap = gaps.unexplained;
         self.shared.unconfirmed_gap.store(gaps.unconfirmed.unwrap_or(Offset::MAX).0, Ordering::Release);
     }
 
@@ -162,7 +169,8 @@ impl Log {
         let (start, end) = (self.segments[0].base_offset, self.log_end_offset());
         let remains = |gap: &Offset| (start..end).contains(gap);
         let unconfirmed = self.unconfirmed_gap().filter(remains);
-        self.set_gaps(Gaps { unconfirmed, lost_tail: self.lost_tail.filter(remains) });
+        let unexplained = self.integrity.state.lock().unexplained_gap.filter(remains);
+        self.set_gaps(Gaps { unconfirmed, unexplained, lost_tail: self.lost_tail.filter(remains) });
         let active_base = self.active.segment.base_offset;
         self.unmark(|base_offset| !(start..active_base).contains(&base_offset))
     }

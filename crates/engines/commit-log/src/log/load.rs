@@ -212,7 +212,7 @@ impl Loader {
         self.check_epochs(log_start, end)?;
         let mut gaps = self.find_gaps(&partition, log_start)?;
         if self.has_lost_cleaned_end(end) {
-            gaps.unconfirmed = Some(log_start);
+            (gaps.unconfirmed, gaps.unexplained) = (Some(log_start), Some(log_start));
         }
         if gaps.lost_tail.or(self.gap_before_last).is_some() {
             self.report.logs_shortened = 1;

@@ -30,13 +30,14 @@ impl Loader {
     /// Keeps the new segments of stranded batches aside, unless the log is an only replica. With them it could win an
     /// election, although it lacks the leader epochs by which to repair its gap. Returns whether there were any.
     pub(super) fn set_aside_stranded_segments(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
-        let Some(listed) =
-            self.listed.as_ref().filter(|_| self.comparison.is_exact && !self.options.is_only_replica)
-        else {
+        // A log that was created just before the crash has no entry.
+        if self.options.is_only_replica || self.listed.is_some() && !self.comparison.is_exact {
             return Ok(false);
-        };
+        }
+        let is_new =
+            |base_offset: &Offset| self.listed.as_ref().is_none_or(|it| it.segment(*base_offset).is_none());
         let mut has_any = false;
-        for base_offset in self.comparison.stranded().filter(|it| listed.segment(*it).is_none()) {
+        for base_offset in self.comparison.stranded().filter(is_new) {
             let Some(file) = entries.iter().find(|it| it.name == offset_file(base_offset, names::LOG)) else {
                 continue;
             };

@@ -148,7 +148,8 @@ impl Log {
         let bytes = SnapshotSource::of(self, offset, now).read()?;
         let (disk, path) =
             (self.dir.context.files.disk(), self.path.join(offset_file(offset, names::SNAPSHOT)));
-        let is_synced = self.snapshots.contains(&offset) && offset <= self.recovery_point();
+        // A checkpoint does not sync the snapshot that it writes at the log end.
+        let is_synced = self.snapshots.contains(&offset) && offset < self.recovery_point();
         if is_synced && read_file(disk, &path).is_ok_and(|stored| stored == bytes) {
             return Ok(());
         }

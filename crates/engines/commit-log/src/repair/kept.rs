@@ -144,6 +144,14 @@ impl DirShared {
         }
     }
 
+    /// Follows the kept files of a log whose directory has been renamed.
+    pub(crate) fn move_kept_files(&self, from: &Path, to: &Path) {
+        let mut kept = self.kept.lock();
+        let moved = kept.extract_if(.., |path| path.parent() == Some(from));
+        let moved = Vec::from_iter(moved.filter_map(|path| Some(to.join(path.file_name()?))));
+        kept.extend(moved);
+    }
+
     /// Keeps a copy of a segment's bytes from `position` on, or without one the file itself.
     ///
     /// Errors: [`StorageError::Full`] if there is no room for the copy. Nothing has changed then.

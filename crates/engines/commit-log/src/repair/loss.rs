@@ -118,8 +118,8 @@ impl Endings {
     }
 
     /// Writes the markers, and empty batches for all other offsets of the hole. Returns the transactions whose outcome
-    /// is a guess. `last_open` has the first and the last offset of each transaction that is open at the log end, unless
-    /// later ones may be lost.
+    /// is a guess. `last_open` has the first and the last offset of each transaction that is open at the log
+    /// end, unless later ones may be lost.
     pub fn cover(
         self,
         output: &mut Output,

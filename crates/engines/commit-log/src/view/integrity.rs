@@ -58,6 +58,8 @@ pub(crate) struct IntegrityState {
     /// Set while the log stands in for a lost one.
     pub replacement: Option<ReplacementMarker>,
     pub outdated: Option<Outdated>,
+    /// The first unconfirmed gap that compaction does not explain.
+    pub unexplained_gap: Option<Offset>,
     /// The directory whose checkpoints have the log.
     pub dir: Option<Weak<dyn LogStartStore>>,
     /// The log start offset at the last of those checkpoints.
@@ -93,6 +95,12 @@ impl LogStatus {
     /// Returns the committed offsets that a replica has lost from the end of its log, until it leads or follows.
     pub fn lost_end(&self) -> Option<Range<Offset>> {
         Some(self.log_end_offset()..self.integrity.state.lock().lost_end).filter(|lost| !lost.is_empty())
+    }
+
+    /// Returns the offset up to which the log counts in an election. That includes the batches after a gap that
+    /// compaction may have left, or all replicas that have the same gap would seem equally short.
+    pub fn end_for_election(&self) -> Offset {
+        self.integrity.state.lock().unexplained_gap.unwrap_or(Offset::MAX).min(self.log_end_offset())
     }
 
     /// Returns whether the log has replaced a lost one, and has neither led nor followed since.

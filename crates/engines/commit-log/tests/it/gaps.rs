@@ -137,6 +137,16 @@ fn compaction_of_an_unsynced_segment_is_never_taken_for_a_lost_tail() {
     }
 }
 
+#[test]
+fn election_counts_the_batches_after_a_gap_only_if_compaction_explains_it() {
+    for (cleanup_compact, end) in [(true, 40), (false, 10)] {
+        let (disk, _dir, _log) = four_segments();
+        disk.remove_file(&path_of(SECOND_SEGMENT)).unwrap();
+        let log = restart(&disk, &LogConfig { cleanup_compact, ..ten_per_segment() }).2;
+        assert_eq!((log.unconfirmed_gap(), log.end_for_election()), (Some(Offset(10)), Offset(end)));
+    }
+}
+
 /// A power failure undid the truncation of a segment, but kept the segment that was created after it.
 #[test]
 fn segments_that_overlap_an_earlier_one_are_deleted() {

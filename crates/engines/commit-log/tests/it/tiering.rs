@@ -82,13 +82,16 @@ fn transaction_that_began_in_the_tier_keeps_its_first_offset_although_a_snapshot
 fn producers_of_locally_deleted_segments_survive_a_power_failure() {
     let config = tiered(-1, 1);
     let (disk, dir, mut log) = new_log(&config);
-    checkpoint(&dir, &mut log);
     for sequence in 0..15 {
         stage(&mut log, producer_batch(1, 0, sequence, 1, true), 0, CLIENT);
         log.write_staged().unwrap();
+        if sequence == 9 {
+            checkpoint(&dir, &mut log);
+        }
     }
     log.set_high_watermark(Offset(15));
     retain(&mut log, 10);
+    assert_eq!(starts(&log), (0, 10));
     disk.sync_dir(log.path()).unwrap();
     let stored = read(&disk.crash(CrashImage::LoseUnsynced), "00000000000000000010.snapshot");
     assert_eq!(decode_snapshot(&stored).unwrap().last().map(|it| it.current_txn_first_offset), Some(0));

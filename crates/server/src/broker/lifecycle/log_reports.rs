@@ -95,7 +95,7 @@ impl LogReporter {
         leader_epoch: LeaderEpoch,
     ) -> Option<ExtendedReportedLog> {
         let handle = self.partitions.by_id(topic_id, index).ok().filter(|it| !it.view().is_offline())?;
-        let ((end, _), epochs) = (handle.view().fetch_position(), handle.view().epochs());
+        let (end, epochs) = (handle.view().end_for_election(), handle.view().epochs());
         // No checksum covers a batch's epoch, and one that the partition has never had would win.
         let impossible = epochs.entries().iter().find(|entry| entry.epoch > leader_epoch);
         let end = impossible.map_or(end, |entry| entry.start_offset.min(end));

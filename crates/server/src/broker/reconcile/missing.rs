@@ -81,8 +81,8 @@ struct Assigned<'a> {
     known: &'a PartitionRegistration,
     /// Whether its directory is left, without the files of a log.
     is_bare: bool,
-    /// Whether a listing shows that its log had already lost its end.
-    had_lost_end: bool,
+    /// See [`doubts_end`].
+    is_end_doubted: bool,
 }
 
 /// Returns whether a log continues after what the store or a mirror's source has.
@@ -105,6 +105,14 @@ fn is_decisive(known: &PartitionRegistration, node_id: NodeId) -> bool {
         || !known.has_leader()
         || known.is_eligible(node_id)
         || known.was_last_eligible(node_id)
+}
+
+/// Returns whether the listed end of a log says too little about the committed records. The log had already lost its
+/// end, or its high watermark lagged, which is all that an election learns of it.
+fn doubts_end(traces: &Traces, name: &TopicPartition, known: &PartitionRegistration) -> bool {
+    let committed = traces.high_watermarks.as_ref().and_then(|it| it.get(name)).copied().unwrap_or_default();
+    let listed = traces.listed.as_ref().and_then(|it| it.get(name));
+    listed.is_some_and(|it| it.has_lost_end || known.replicas.len() > 1 && committed < it.synced_end)
 }
 
 fn warn_of_empty_restart(partition: &TopicPartition) {
@@ -140,11 +148,8 @@ impl Reconciler {
                     fate => {
                         let settings = TopicSettings::resolve(layers, image, &topic.name);
                         let is_bare = readable.iter().any(|(_, it)| it.bare.contains(&name));
-                        let had_lost_end = readable
-                            .iter()
-                            .filter_map(|(_, it)| it.listed.as_ref()?.get(&name))
-                            .any(|it| it.has_lost_end);
-                        let replica = Assigned { name, topic_id: topic.id, known, is_bare, had_lost_end };
+                        let is_end_doubted = readable.iter().any(|(_, it)| doubts_end(it, &name, known));
+                        let replica = Assigned { name, topic_id: topic.id, known, is_bare, is_end_doubted };
                         self.add_lost_log(&mut lost, replica, &settings, (fate, has_future));
                     }
                 }
@@ -160,7 +165,7 @@ impl Reconciler {
     fn add_lost_log(
         &self,
         lost: &mut LostLogs,
-        Assigned { name, topic_id, known, is_bare, had_lost_end }: Assigned<'_>,
+        Assigned { name, topic_id, known, is_bare, is_end_doubted }: Assigned<'_>,
         settings: &TopicSettings,
         (fate, has_future): (Fate, bool),
     ) {
@@ -187,7 +192,7 @@ impl Reconciler {
         }
         // The listing of a clean shutdown has the very end.
         let is_end_known = is_listed
-            && !had_lost_end
+            && !is_end_doubted
             && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
         if is_only && (!is_tiered || is_end_known) && !has_complete_source {
             if !is_listed {

@@ -202,7 +202,11 @@ async fn accept_loss(session: &mut Session, id: i32, partition: Partition, range
     }
     let Some(mut response) = session.client.ask_private(id, &request).await else { return };
     if response.error_code == ErrorCode::InvalidTxnState.code() {
-        let named = named_offsets(response.error_message.as_deref().unwrap_or_default());
+        let message = response.error_message.as_deref().unwrap_or_default();
+        let mut named = named_offsets(message);
+        named.extend(
+            named.first().filter(|_| message.contains("further guesses")).map(|first| first.start..end),
+        );
         session.state().history.causes.guessed.extend(named.into_iter().map(|offsets| (partition, offsets)));
         request.force = true;
         let Some(forced) = session.client.ask_private(id, &request).await else { return };

@@ -433,3 +433,14 @@ fn log_that_the_listing_lacks_yet_leaves_a_trace_until_it_is_listed() {
     dir.checkpoint_checks().unwrap();
     assert_eq!(traces(disk.kill(), true), (true, false));
 }
+
+#[test]
+fn kept_file_of_a_future_log_is_still_listed_after_its_promotion() {
+    let dir = open_dir(SimDisk::new(), DIR);
+    let mut future = dir.create_future_log(&tp(), ottla_model::Uuid::ONE, settings(), NOW).unwrap();
+    (0..2).for_each(|_| _ = append(&mut future, batch(1, 3, NOW.0)));
+    future.set_aside_from(Offset(1), NOW).unwrap();
+    dir.promote_future_log(&mut future).unwrap();
+    let records = Vec::from_iter(dir.kept_files().into_iter().map(|it| it.records));
+    assert_eq!(records, [Some((tp(), Offset(1)..Offset(2)))]);
+}

@@ -76,6 +76,7 @@ fn retention_waits_for_a_refresh() {
     let second = log.segment_sizes()[1].0;
     log.increment_log_start(second);
     refresh(&dir, &mut log, &source, |log| assert_eq!(log.apply_retention(NOW).unwrap(), 0)).unwrap();
+    log.increment_log_start(log.log_end_offset());
     assert!(!log.is_outdated() && log.apply_retention(NOW).unwrap() > 0);
 }
 

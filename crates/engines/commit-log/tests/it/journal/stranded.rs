@@ -116,6 +116,15 @@ fn entries_of_the_only_segment_do_not_raise_the_log_start_offset() {
 }
 
 #[test]
+fn entries_of_an_unlisted_replica_do_not_raise_its_log_start_offset() {
+    let (disk, _) = crashed(&[Small(0), Checkpoint(0), Small(0), Commit]);
+    disk.remove_file(&path_of(FIRST)).unwrap();
+    disk.remove_file(&Path::new(DIR).join(ottla_commit_log::names::CHECKS)).unwrap();
+    let log = load_dir(&open(&disk, DIR, 2), &config()).logs.remove(0);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset::ZERO));
+}
+
+#[test]
 fn entries_of_a_missing_earlier_segment_are_kept_around_a_write_that_was_synced_in_it() {
     let steps = [Small(0), Commit, Large(0), Sync(0), Small(0), Commit, Roll(0), Sync(0)];
     let (disk, expected) = crashed(&steps);

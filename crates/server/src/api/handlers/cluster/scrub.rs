@@ -115,9 +115,13 @@ async fn accept_loss(
     if outcome.doubts.is_empty() {
         Ok(())
     } else {
-        Err((ErrorCode::InvalidTxnState, describe_doubts(&outcome.doubts)))
+        // The transactions of a later segment are known only once the earlier ones are decided.
+        let more = if handle.view().damage().len() > 1 { FURTHER_GUESSES } else { "" };
+        Err((ErrorCode::InvalidTxnState, describe_doubts(&outcome.doubts) + more))
     }
 }
+
+const FURTHER_GUESSES: &str = " Later lost offsets may need further guesses, which the broker then logs.";
 
 fn describe_doubts(doubts: &[Doubt]) -> String {
     let describe = |it: &Doubt| {
