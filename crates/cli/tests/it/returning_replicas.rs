@@ -75,13 +75,11 @@ fn outdated_follower_stays_the_source_for_its_leaders_repair() {
     assert!(cluster.stop(4));
     cluster.shell("sed -i 's/the kept value/the lost value/' a4/c-0/*.log");
     cluster.launch(&[4]);
-    let values = |cluster: &Cluster| run(&cluster.bootstrap(), "consume c --until-end -f %s").stdout;
-    until(|| values(&cluster).is_empty() && cluster.log(4).contains("found damage"));
+    // The command fails, because broker 5 is down.
+    until(|| !cluster.passes("scrub run c") && cluster.log(4).contains("found damage"));
     cluster.launch(&[5]);
-    until(|| {
-        cluster.passes("cluster health")
-            && String::from_utf8_lossy(&values(&cluster)).contains("the kept value")
-    });
+    until(|| cluster.passes("cluster health") && cluster.log(4).contains("repaired a"));
+    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
 }
 
 #[test]

@@ -83,6 +83,8 @@ struct Assigned<'a> {
     is_bare: bool,
     /// See [`doubts_end`].
     is_end_doubted: bool,
+    /// Whether a directory of this broker has a listing that is not exact.
+    is_listing_inexact: bool,
 }
 
 /// Returns whether a log continues after what the store or a mirror's source has.
@@ -135,6 +137,7 @@ impl Reconciler {
         let mut lost = LostLogs { by_dir, ..LostLogs::default() };
         let readable = dirs.iter().enumerate().filter_map(|(at, it)| Some((at, it.dir.traces().ok()?)));
         let readable = Vec::from_iter(readable);
+        let is_listing_inexact = readable.iter().any(|(_, it)| !it.once_listed.is_empty());
         for topic in image.topics.iter() {
             for (&index, known) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&node_id)) {
                 let name = TopicPartition::new(topic.name.clone(), index);
@@ -149,7 +152,14 @@ impl Reconciler {
                         let settings = TopicSettings::resolve(layers, image, &topic.name);
                         let is_bare = readable.iter().any(|(_, it)| it.bare.contains(&name));
                         let is_end_doubted = readable.iter().any(|(_, it)| doubts_end(it, &name, known));
-                        let replica = Assigned { name, topic_id: topic.id, known, is_bare, is_end_doubted };
+                        let replica = Assigned {
+                            name,
+                            topic_id: topic.id,
+                            known,
+                            is_bare,
+                            is_end_doubted,
+                            is_listing_inexact,
+                        };
                         self.add_lost_log(&mut lost, replica, &settings, (fate, has_future));
                     }
                 }
@@ -165,7 +175,7 @@ impl Reconciler {
     fn add_lost_log(
         &self,
         lost: &mut LostLogs,
-        Assigned { name, topic_id, known, is_bare, is_end_doubted }: Assigned<'_>,
+        Assigned { name, topic_id, known, is_bare, is_end_doubted, is_listing_inexact }: Assigned<'_>,
         settings: &TopicSettings,
         (fate, has_future): (Fate, bool),
     ) {
@@ -196,6 +206,8 @@ impl Reconciler {
             && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
         if is_only && (!is_tiered || is_end_known) && !has_complete_source {
             if !is_listed {
+                // The load of a directory does not trust the new entry in a listing that is not exact.
+                substitutes.replacements.extend(is_listing_inexact.then(|| (name.clone(), topic_id)));
                 substitutes.unlisted.push((name, topic_id, reached.max(Offset(1))));
             } else if !is_end_known && !is_bare {
                 // A power failure would explain the loss of unsynced records, but not that of a listed directory.
