@@ -56,8 +56,10 @@ async fn reassignment_removes_an_awaited_replica_only_if_it_is_forced() {
 async fn retirement_moves_all_but_an_awaited_replica_and_then_names_it() {
     let _timer = Timer::RetirementStranded.set_ms(500);
     let world = world_with_a_waiting_repair().await;
-    let retirement =
-        Retirement::check(&world.admin, [NodeId(3)].into(), Configs::new(), TIMEOUT).await.unwrap();
+    // These brokers report the machine's disk, which may be nearly full.
+    world.set("", "balancer.disk.max.percent", "100").await;
+    let check = async || Retirement::check(&world.admin, [NodeId(3)].into(), Configs::new(), TIMEOUT).await;
+    let retirement = until_async(check).await;
     retirement.start(&world.admin, TIMEOUT).await.unwrap();
     let wait = async {
         let waited = timeout(TIMEOUT, retirement.wait(&world.admin, drop)).await.unwrap();
