@@ -30,7 +30,9 @@ use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
 use crate::reserve::Priority;
 use crate::segment::remove_if_there;
+
 use crate::text_file::{read_lossy, read_text, read_topic_id};
+use crate::view::LogStatus;
 
 /// Left by tiered storage; not a partition.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
@@ -292,7 +294,9 @@ impl LogDir {
         };
         // The file also shows that a broker has used the directory.
         if is_unused || loaded.logs.iter().any(is_shorter) {
-            unless_disk_full(self.checkpoint_high_watermarks())?;
+            // A lost end needs its evidence until the listing has it.
+            let committed = |log: &LogStatus| log.lost_end().map_or(log.high_watermark(), |lost| lost.end);
+            unless_disk_full(self.write_high_watermarks(committed))?;
         }
         let is_outdated = self.shared.with_stored_checks(|file| {
             file.logs.retain(|partition, _| *partition == metadata_partition());
@@ -639,8 +643,12 @@ impl LogDir {
 
     /// Writes the high watermarks. Every `replica.high.watermark.checkpoint.interval.ms`, on any thread.
     pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
+        self.write_high_watermarks(LogStatus::high_watermark)
+    }
+
+    fn write_high_watermarks(&self, committed: impl Fn(&LogStatus) -> Offset) -> Result<(), StorageError> {
         let mut on_disk = self.shared.high_watermarks.lock();
-        let offsets = self.shared.published(|log| Some(log.get(&log.high_watermark)));
+        let offsets = self.shared.published(|log| Some(committed(log)));
         self.shared.write_offsets(REPLICATION_CHECKPOINT, &offsets)?;
         *on_disk = offsets;
         Ok(())

@@ -66,7 +66,9 @@ impl LogDir {
 
     /// Returns whether a crash has left the listing exact, because no other program has run since.
     pub(crate) fn is_listing_of_last_run(&self) -> bool {
-        let listed = self.shared.with_stored_checks(|file| file.run.filter(|_| file.shutdown.is_none()));
+        let (run, was_closed) = self.shared.with_stored_checks(|file| (file.run, file.shutdown.is_some()));
+        // A start may have ended just after it has removed the marker.
+        let listed = run.filter(|_| !was_closed || self.clean_marker().is_ok_and(|it| it.is_none()));
         let run = self.shared.run.get().zip(listed);
         run.is_some_and(|(run, listed)| {
             run.previous_id == Some(listed) || self.shared.listing.lock().is_continued

@@ -118,9 +118,11 @@ impl Log {
             let (base, delta) = (header.base_offset, header.last_offset_delta);
             return Err(AppendError::Corrupt(format!("negative last offset delta {delta} at offset {base}")));
         }
-        let holds_no_batch =
-            || end == self.next_offset && self.staged.batches.is_empty() && self.size_bytes() == 0;
-        if header.base_offset >= end || header.last_offset() >= end && holds_no_batch() {
+        let is_empty = || {
+            let has_no_records = self.size_bytes() == 0 || self.log_start_offset() == end;
+            end == self.next_offset && self.staged.batches.is_empty() && has_no_records
+        };
+        if header.base_offset >= end || header.last_offset() >= end && is_empty() {
             return Ok(());
         }
         Err(AppendError::UnexpectedOffset { first: header.base_offset, log_end: end })

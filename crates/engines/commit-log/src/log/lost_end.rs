@@ -245,6 +245,16 @@ impl Log {
         Ok(())
     }
 
+    /// Keeps the fact of an open-ended loss, before the tier replaces the segments. The tier does not show where the
+    /// lost log has ended. After an error the log is offline.
+    pub fn keep_unknown_end(&mut self) -> Result<(), StorageError> {
+        if self.check_end_is_known().is_ok() || self.is_replacement() {
+            return Ok(());
+        }
+        let marked = self.mark_as_replacement(Offset::ZERO);
+        self.or_offline(marked)
+    }
+
     /// Makes this future log report what its `source` has lost or missed, because a move does not make up for that.
     pub fn inherit_losses(&mut self, source: &Self) -> Result<(), StorageError> {
         if source.is_outdated() {

@@ -108,6 +108,7 @@ impl Log {
         if !self.may_create_files() {
             return Err(StorageError::Full(self.dir.path.clone()));
         }
+        self.keep_unknown_end()?;
         let log_start = if self.is_tiered() { start.log_start.min(start.offset) } else { start.offset };
         let mut restart = || {
             self.checkpoint_log_start(log_start)?;

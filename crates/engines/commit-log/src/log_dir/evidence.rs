@@ -82,15 +82,19 @@ impl LogDir {
             file.logs.clone()
         });
         let is_cache_kept = is_exact && run.is_some_and(|run| run.has_claim);
+        // The listing must stay exact if this start fails, and must not become so before it has been compared.
+        let id = run.map(|run| run.id).filter(|_| is_exact);
         if clean_marker.is_some() {
+            if id.is_some() {
+                dir.with_stored_checks(|file| file.run = id);
+                self.checkpoint_checks()?;
+            }
             remove_if_there(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
             self.sync()?;
         }
-        // The listing must stay exact if this start fails, and must not become so before it has been compared.
-        let id = run.map(|run| run.id).filter(|_| is_exact);
         let is_changed = dir.with_stored_checks(|file| {
-            file.shutdown.take_if(|_| id.is_some());
-            std::mem::replace(&mut file.run, id) != id
+            let is_reopened = file.shutdown.take_if(|_| id.is_some()).is_some();
+            std::mem::replace(&mut file.run, id) != id || is_reopened
         });
         if is_changed {
             self.checkpoint_checks()?;

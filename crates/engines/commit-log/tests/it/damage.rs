@@ -7,6 +7,7 @@ mod finders;
 mod high_watermarks;
 mod log_starts;
 mod losses;
+mod lost_ends;
 mod lost_markers;
 mod missing_files;
 mod outdated;

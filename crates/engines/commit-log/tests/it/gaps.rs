@@ -158,3 +158,19 @@ fn segments_that_overlap_an_earlier_one_are_deleted() {
     write(&disk, SECOND_SEGMENT, &before);
     assert_eq!(base_offsets(&restart(&disk, &ten_per_segment()).2), (0..20).collect::<Vec<_>>());
 }
+
+#[test]
+fn follower_that_ends_at_its_log_start_offset_takes_the_batch_that_holds_it() {
+    let (_disk, _dir, mut leader) = new_log(&config());
+    let (_disk, _dir, mut follower) = new_log(&config());
+    for log in [&mut leader, &mut follower] {
+        append(log, batch(1, 1, NOW.0));
+        append(log, batch(4, 1, NOW.0));
+        log.set_high_watermark(Offset(5));
+    }
+    let second = read_all(&leader, Offset(2), 1).remove(0);
+    follower.truncate_to(Offset(2), NOW).unwrap();
+    assert!(follower.stage_verbatim(second.clone(), NOW).is_err());
+    follower.increment_log_start(Offset(2));
+    assert_eq!(follower.stage_verbatim(second, NOW).unwrap().last_offset, Offset(4));
+}

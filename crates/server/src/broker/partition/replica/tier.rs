@@ -147,9 +147,10 @@ impl Partition {
         );
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         let now = clock::now();
-        let restarted =
-            self.log.set_aside_from(untiered, now).and_then(|()| self.log.restart_after_tier(start, now));
+        let emptied = self.log.keep_unknown_end().and_then(|()| self.log.set_aside_from(untiered, now));
+        let restarted = emptied.and_then(|()| self.log.restart_after_tier(start, now));
         if !is_awaited && !self.log.is_offline() {
+            self.continue_after_lost_end(self.handle.replicas.load().all.len());
             self.lead_from_end(epoch);
         }
         restarted.map_err(|error| error.error_code())?;
