@@ -268,13 +268,16 @@ impl History {
     /// Returns the most bytes that a replica can have had after an offset.
     fn bytes_after(&self, partition: Partition, offset: i64) -> i64 {
         const MARKER_BYTES: i64 = 78;
-        let (mut bytes, mut markers) = (0, self.causes.log_end(partition) - offset - 1);
+        /// Each producer may have ended a transaction since the log's end was last observed.
+        const UNOBSERVED_MARKERS: i64 = 3;
+        let (mut bytes, mut markers) = (0, self.causes.log_end(partition) - offset - 1 + UNOBSERVED_MARKERS);
         for record in self.records.iter().filter(|it| it.content.partition == partition) {
             if record.offset.is_none_or(|own| own > offset) {
                 bytes += record.batch_bytes * if record.is_untracked { 2 } else { 1 };
                 markers -= i64::from(record.offset.is_some());
             }
         }
+
         bytes + markers.max(0) * MARKER_BYTES
     }
 

@@ -130,6 +130,13 @@ fn record(
             }
         };
         host.may_find_damage = true;
+        // Nothing shows that a log has existed if a power failure came before it was listed.
+        let had_power_failure = state.harms.of(host.id, partition).any(|it| it.cause == Cause::PowerFailure);
+        let cause = if had_power_failure && is_unlisted(host, &before, partition) {
+            Cause::PowerFailure
+        } else {
+            cause
+        };
         if cause == Cause::PowerFailure && is_fsync(state, partition) {
             continue;
         }
@@ -149,6 +156,12 @@ fn record(
             mark: Mark::End { has_started: false },
         });
     }
+}
+
+/// Returns whether the directory of a log has a listing without it.
+fn is_unlisted(host: &Host, copy: &Copy, Partition { topic, index }: Partition) -> bool {
+    let listing = host.disk.inspect(&copy.dir.with_file_name(".ottla-checks"));
+    listing.is_ok_and(|it| !String::from_utf8_lossy(&it).contains(&format!("log {topic} {index} ")))
 }
 
 /// Returns the first offset that a power failure has taken, or behind bytes that it has changed. Recovery ends there,

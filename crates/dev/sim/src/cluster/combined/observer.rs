@@ -44,7 +44,8 @@ pub fn observe(world: &mut World, state: &mut Combined) {
     follow_starts(world, state);
     disks::follow_replaced_files(world, state);
     follow_metadata(world, state);
-    if world.now_ms.is_multiple_of(REPLICAS_EVERY_MS) {
+    // After a kill, the disk does not show what a replaced file has had.
+    if world.now_ms.is_multiple_of(REPLICAS_EVERY_MS) || !state.replaced.is_empty() {
         observe_replicas(world, state);
         close_elections(world, state);
         host_balancer(world, state);

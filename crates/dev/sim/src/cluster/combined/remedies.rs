@@ -352,18 +352,21 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
         let state = session.state();
         let has_deleted =
             |text: &str| state.log_starts.iter().any(|(of, start)| *start > 0 && names(text, *of));
+        // The segments that a switch has deleted return to the tier's metadata if that loses its last records.
+        let causes = &state.history.causes;
+        let may_be_revived =
+            state.plan.has(Part::Switch) && causes.loss_in(&[ottla_tier::METADATA_TOPIC]).is_some();
         let is_excused = |text: &str| {
-            has_deleted(text) && state.history.causes.loss_in(&state.plan.topic_names()).is_none()
+            may_be_revived || has_deleted(text) && causes.loss_in(&state.plan.topic_names()).is_none()
         };
         let damages = store.damages.iter().filter(|text| !is_excused(text));
         problems.extend(store.outage.iter().chain(&backup).chain(damages).map(ToString::to_string));
         for topic in &tiering.topics {
-            problems.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .map(|it| format!("{}-{}: {:?}", topic.name, it.partition_index, it.problem)),
-            );
+            let texts = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}-{}: {:?}", topic.name, it.partition_index, it.problem));
+            problems.extend(texts.filter(|text| !may_be_revived || !text.contains("the store lacks")));
         }
     }
     let mut state = session.state();
