@@ -30,7 +30,6 @@ use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
 use crate::reserve::Priority;
 use crate::segment::remove_if_there;
-
 use crate::text_file::{read_lossy, read_text, read_topic_id};
 use crate::view::LogStatus;
 

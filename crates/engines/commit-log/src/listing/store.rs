@@ -86,6 +86,8 @@ impl DirShared {
         let logs: Vec<_> = self.logs.lock().values().cloned().chain(metadata_log).collect();
         let stored = listing.stored.get_or_insert_with(|| self.read_checks());
         let mut file = ChecksFile { shutdown: shutdown.or(stored.shutdown), ..stored.clone() };
+        // In a closed listing, a run shows that a start has removed the marker, and no other program.
+        file.run.take_if(|_| shutdown.is_some());
         let (disk, mut marked) = (self.context.files.disk(), Vec::new());
         for log in logs {
             // This comes first, so that the entry has the results of these changes.

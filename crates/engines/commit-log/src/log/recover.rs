@@ -120,8 +120,15 @@ impl Loader {
                 }
                 break;
             }
-            if next_base.is_some() {
+            if let Some(next_base) = next_base {
                 unless_disk_full(segment.become_inactive())?;
+                // The cleaner may have removed the marker of a transaction that was open before this segment.
+                if self.gaps.compacted_end > segment.base_offset
+                    && !producers.open_transactions().is_empty()
+                    && self.snapshots.contains(&next_base)
+                {
+                    producers = self.producers_at(at + 1, next_base)?.adopt();
+                }
             }
         }
         self.producers = Some(producers);

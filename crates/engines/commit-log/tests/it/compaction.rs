@@ -202,6 +202,33 @@ fn aborted_data_goes_and_markers_follow() {
 }
 
 #[test]
+fn transaction_that_was_open_at_the_recovery_point_stays_ended_after_its_marker_is_removed() {
+    let (disk, dir, mut log) = new_log(&settings());
+    let fill = |log: &mut Log| {
+        (0..30).for_each(|n| _ = append(log, keyed(&format!("f{}", n % 3), Some("x"), Codec::None)))
+    };
+    append(&mut log, producer_batch(7, 0, 0, 2, true));
+    // These keys keep the first segments too large to be merged, so the snapshots between them stay.
+    (0..60).for_each(|n| _ = append(&mut log, keyed(&format!("{n:040}"), Some("x"), Codec::None)));
+    checkpoint(&dir, &mut log);
+    stage(&mut log, marker(7, 0, TransactionResult::Abort), 0, AppendOrigin::Marker { bumped_epoch: false });
+    log.write_staged().unwrap();
+    append(&mut log, producer_batch(7, 0, 2, 1, false));
+    for after_ms in [0, 0, 1000] {
+        fill(&mut log);
+        clean(&dir, &mut log, CleanerLimits::default(), NOW + after_ms).unwrap();
+    }
+    assert!(read_all(&log.view(), Offset(0), 1000).iter().all(|batch| !batch.header.is_control()));
+    let still_open = log.log_end_offset();
+    append(&mut log, producer_batch(8, 0, 0, 2, true));
+    fill(&mut log);
+
+    let mut log = load_dir(&open_dir(disk.kill(), DIR), &settings()).logs.pop().unwrap();
+    log.set_high_watermark(log.log_end_offset());
+    assert_eq!(log.view().last_stable_offset(), still_open);
+}
+
+#[test]
 fn an_active_producers_last_batch_stays_even_empty() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
