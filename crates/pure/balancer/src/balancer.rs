@@ -107,7 +107,7 @@ impl Balancer {
             self.memory.started.values().flat_map(|it| launcher.redirect(&it.planned)).collect();
         let (starts, blocked) = self.choose_moves(now, config, snapshot, &own, &mut history, launch);
 
-        let changes = self.throttles.reconcile(now, snapshot, &self.demand(config, &starts));
+        let changes = self.throttles.reconcile(now, snapshot, &self.demand(config, snapshot, &starts));
         let elections = self.elect(now, config, snapshot, &history);
         let (moves, is_awaiting) = self.progress(snapshot);
         let plan = &self.agenda.as_ref().expect("the moves were chosen from it").plan;
@@ -227,7 +227,7 @@ impl Balancer {
         }
     }
 
-    fn demand(&self, config: &BalancerConfig, starts: &[Move]) -> Demand {
+    fn demand(&self, config: &BalancerConfig, snapshot: &Snapshot, starts: &[Move]) -> Demand {
         let mut demand = Demand {
             adopted: self.adopted.keys().copied().collect(),
             is_in_charge: config.mode != Mode::Off || !config.retiring_brokers.is_empty(),
@@ -235,7 +235,10 @@ impl Balancer {
         };
         for it in self.memory.started.values().map(|started| &started.planned) {
             demand.dir_brokers.extend(it.dir.as_ref().map(|dir| dir.broker));
-            if it.copies() {
+            // If the start has failed, the target may lack the rates that show whose entries these are.
+            let can_be_marked = snapshot.partition(it.id()).is_some_and(Partition::is_reassigning)
+                || it.adding().all(|id| snapshot.is_live(id));
+            if it.copies() && can_be_marked {
                 demand.own.insert(it.id(), entries_of(&it.replicas, &it.target));
             }
         }

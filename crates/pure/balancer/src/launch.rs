@@ -136,6 +136,10 @@ impl<'a> Launcher<'a> {
             }
             None => partition.replicas.iter().copied().chain(planned.adding()).collect(),
         };
+        // Without rates on their target, the entries would look like another tool's to the next instance.
+        if let Some(id) = planned.adding().find(|id| !self.snapshot.is_live(*id)) {
+            return Err(format!("broker {id} is not running"));
+        }
         for id in brokers.into_iter().filter(|id| self.snapshot.is_live(*id)) {
             if self.snapshot.brokers[&id].rates.is_none() {
                 return Err(format!("broker {id} did not describe its configs"));

@@ -56,6 +56,39 @@ fn instance_that_is_off_cleans_up_after_one_that_died_between_any_two_actions() 
 }
 
 #[test]
+fn move_that_was_planned_before_its_target_failed_gets_no_entries() {
+    let (mut cluster, mut balancer) = (three_partitions(), Balancer::default());
+    let retiring = config("retiring.brokers=1 max.moves.per.broker=1");
+    cluster.round(&mut balancer, &retiring);
+    while cluster.reassignments() > 0 {
+        cluster.tick(100);
+    }
+    cluster.fence(4);
+    for _ in 0..5 {
+        for action in cluster.round(&mut balancer, &retiring).actions {
+            let Action::List(edit) = &action else { continue };
+            assert!(edit.entries.followers.entries.iter().all(|(_, id)| id.0 != 4), "{action:?}");
+        }
+        cluster.tick(1000);
+    }
+}
+
+#[test]
+fn move_that_could_not_start_gets_no_entries_later() {
+    let (mut cluster, mut balancer) = (three_partitions(), Balancer::default());
+    let retiring = config("retiring.brokers=1");
+    let actions = balancer.step(cluster.now, &retiring, &cluster.snapshot()).actions;
+    let is_for_target = |it: &&Action| matches!(it, Action::SetRates { broker, .. } if broker.0 == 4);
+    balancer.failed(cluster.now, actions.iter().find(is_for_target).unwrap(), "NETWORK_EXCEPTION");
+    cluster.fence(4);
+    cluster.tick(400);
+    for action in cluster.round(&mut balancer, &retiring).actions {
+        let Action::List(edit) = &action else { continue };
+        assert!(edit.entries.followers.entries.iter().all(|(_, id)| id.0 != 4), "{action:?}");
+    }
+}
+
+#[test]
 fn switch_to_off_finishes_the_moves_in_progress_and_starts_no_other() {
     let (mut cluster, mut balancer) = (Cluster::new("aa"), Balancer::default());
     cluster.add_striped("t", &[1], 20, 1, GIB);
