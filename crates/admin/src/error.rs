@@ -78,7 +78,34 @@ pub enum Error {
     },
     /// The coordinator would ignore a pause of this group, for this reason.
     #[error("group {0} cannot be paused, because {1}")]
-    NotPausable(String, &'static str),
+    NotPausable(String, String),
+    /// A pause would lose the group's position in partitions that have records and no committed offset.
+    #[error(
+        "group {group} has no committed offset in {}, so a pause would lose its position there. Choose where it \
+         continues with --start earliest|latest",
+        list(partitions)
+    )]
+    NoPosition {
+        /// The group id.
+        group: String,
+        /// Those partitions.
+        partitions: Vec<TopicPartition>,
+    },
+    /// The coordinator has rejected the commit that keeps this group's position during a pause.
+    #[error("cannot commit the position of group {0} in partitions without a committed offset: {1}")]
+    PositionRejected(String, ottla_client::Error),
+    /// The group has moved since a forward shift was confirmed, which would now skip other records.
+    #[error(
+        "the group has moved from offset {from} to {to} in {partition}, so the shift would skip other records"
+    )]
+    GroupMoved {
+        /// The partition.
+        partition: TopicPartition,
+        /// The offset of the preview.
+        from: i64,
+        /// The offset after the release.
+        to: i64,
+    },
     /// Members may still consume paused partitions.
     #[error("group {group} is {state}, and the paused partitions have not been released by {owners}")]
     StillOwned {

@@ -2,16 +2,19 @@
 //!
 //! The only state is the group's `paused.partitions`. It is read from the coordinator, which acts on it.
 
+pub(crate) mod positions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigResourceType, GroupOwnership, GroupType, ListEdit, Resource, ResourceType};
 pub use ottla_metadata::configs::pauses::Pause;
-use ottla_metadata::configs::pauses::{ALL, NAME, Pauses};
+use ottla_metadata::configs::pauses::{ALL, AssignorSupport, NAME, Pauses};
 use ottla_model::{ErrorCode, Millis, TopicPartition};
 use tokio::time::{Instant, sleep};
 
+pub use self::positions::{Positions, Start};
 use crate::error::list;
 use crate::groups::{self, GroupView, PartitionLag};
 use crate::pattern::Glob;
@@ -20,8 +23,8 @@ use crate::utc::Timestamp;
 use crate::{Error, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The classic protocol of Kafka Streams.
-const STREAMS_PROTOCOL: &str = "stream";
+/// How long `*` waits for a rebalancing classic group to show its topics.
+const TOPICS_WAIT: Duration = Duration::from_secs(10);
 
 /// The pauses of a group that apply to existing partitions, with their ends. `None` stands for no end.
 pub type Paused = BTreeMap<TopicPartition, Option<Millis>>;
@@ -44,7 +47,7 @@ impl<'a> Pausable<'a> {
         let group = Self { admin, id, kind: groups::type_of(&listed) };
         match group.kind {
             GroupType::Share => {}
-            GroupType::Streams => return Err(Error::NotPausable(id.into(), "it is a streams group")),
+            GroupType::Streams => return Err(Error::NotPausable(id.into(), "it is a streams group".into())),
             _ => drop(group.describe().await?),
         }
         Ok(group)
@@ -55,19 +58,89 @@ impl<'a> Pausable<'a> {
         obstacle(&described).map_or(Ok(described), |reason| Err(Error::NotPausable(self.id.into(), reason)))
     }
 
-    /// Adds entries and removes those that have ended. It returns when the coordinator has them.
-    pub async fn add(&self, added: &[Pause]) -> Result<()> {
+    /// Returns what a user should know about a pause of this group, as far as it can be described now.
+    pub async fn caveat(&self) -> Option<String> {
+        let described = if self.kind == GroupType::Share { None } else { self.describe().await.ok() }?;
+        let id = self.id.escape_debug();
+        if described.group.members.is_empty() {
+            Some(format!(
+                "group {id} has no members; consumers that assign their partitions themselves, as Flink does, continue \
+                 to read and to commit"
+            ))
+        } else {
+            let assignor = described.group.assignor.escape_debug();
+            (support(&described) == AssignorSupport::Untested).then(|| {
+                format!(
+                    "group {id} has the unknown assignor {assignor}; check that its members accept the pause"
+                )
+            })
+        }
+    }
+
+    /// Adds entries, and returns when the coordinator has them. [`Self::await_release`] must then store the positions.
+    ///
+    /// Fails with [`Error::NoPosition`] and changes nothing if a partition needs `start`.
+    pub async fn add(&self, added: &[Pause], start: Option<Start>) -> Result<Positions> {
+        let positions = match self.kind {
+            GroupType::Share => Positions::default(),
+            _ => {
+                let partitions = self.read_partitions(added).await?;
+                Positions::choose(
+                    self.id,
+                    positions::uncommitted(self.admin, self.id, partitions).await?,
+                    start,
+                )?
+            }
+        };
+        self.add_entries(added).await?;
+        Ok(positions)
+    }
+
+    /// Returns the partitions that `entries` cover, without those that the members are known not to read.
+    async fn read_partitions(&self, entries: &[Pause]) -> Result<Vec<TopicPartition>> {
+        let (deadline, is_all) = (Instant::now() + TOPICS_WAIT, entries.iter().any(|it| it.topic == ALL));
+        let is_hidden = |it: &GroupView| it.group.state.ends_with("Rebalance");
+        let mut view = GroupView::fetch(self.admin, self.id, self.kind).await?;
+        while is_all && is_hidden(&view) && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+            view = GroupView::fetch(self.admin, self.id, self.kind).await?;
+        }
+        let assigned = view.group.members.iter().flat_map(|member| &member.partitions);
+        let assigned = BTreeSet::from_iter(assigned.map(|of| &*of.topic));
+        // The topics of a consumer group's regular expressions are only in its assignments.
+        let is_read = |of: &TopicPartition| {
+            assigned.contains(&*of.topic) || view.subscribed.as_ref().is_none_or(|it| it.contains(&*of.topic))
+        };
+        Ok(covered(self.admin, &view, entries).await?.into_keys().filter(is_read).collect())
+    }
+
+    /// Adds entries and removes those that have ended.
+    pub(crate) async fn add_entries(&self, added: &[Pause]) -> Result<()> {
         let mut ended = entries(self.admin, self.id).await?;
         ended.retain(|entry| entry.end <= now() && !added.contains(entry));
         edit(self.admin, self.id, ListEdit::Subtract, &ended).await?;
         edit(self.admin, self.id, ListEdit::Append, added).await
     }
 
+    /// Stores those of the positions whose partitions are released by now, and returns those partitions.
+    pub async fn store_released(&self, positions: &mut Positions) -> Result<Vec<TopicPartition>> {
+        if positions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let described = self.describe().await?;
+        let assigned = described.group.members.iter().flat_map(|member| &member.partitions);
+        let owned = BTreeSet::from_iter(assigned.chain(described.claimed.values().flatten()));
+        positions.store(self.admin, self.id, |of| owned.contains(of)).await
+    }
+
     /// Waits until no member owns a partition that `wanted` covers, and passes the last known owners to `report`
-    /// meanwhile. Fails with [`Error::StillOwned`] at `deadline`, and with [`Error::PauseEnded`].
+    /// meanwhile. It stores each position as soon as its partition is released.
+    ///
+    /// Fails with [`Error::StillOwned`] at `deadline`, and with [`Error::PauseEnded`].
     pub async fn await_release(
         &self,
         wanted: &[Pause],
+        positions: &mut Positions,
         deadline: Instant,
         mut report: impl FnMut(&Owners),
     ) -> Result<()> {
@@ -78,14 +151,16 @@ impl<'a> Pausable<'a> {
             if found.values().flatten().any(|of| is_unsubscribed(&described, of)) {
                 return Err(Error::NotPausable(
                     self.id.into(),
-                    "it is assigned a topic outside its subscription",
+                    "it is assigned a topic outside its subscription".into(),
                 ));
             }
             // The entries are read last, so that they held when the group had no owner.
             let current = Pauses::from_iter(entries(self.admin, self.id).await?).at(now());
             if !wanted.iter().all(|entry| current.covers(&entry.topic, entry.partition.unwrap_or(-1))) {
                 return Err(Error::PauseEnded(self.id.into()));
-            } else if matches!(state, "Empty" | "Stable") && found.is_empty() {
+            }
+            self.store_released(positions).await?;
+            if matches!(state, "Empty" | "Stable") && found.is_empty() && positions.is_empty() {
                 return Ok(());
             } else if !found.is_empty() {
                 owners = found;
@@ -110,12 +185,26 @@ async fn unlisted(admin: &Admin, id: &str) -> Error {
 }
 
 /// Returns why the coordinator ignores the pauses of a classic group. Its protocol is known only while it is stable.
-fn obstacle(described: &GroupOwnership) -> Option<&'static str> {
+fn obstacle(described: &GroupOwnership) -> Option<String> {
+    let assignor = &described.group.assignor;
     if !described.has_consumers {
-        Some("its members are not consumers with standard assignments")
+        Some("its members are not consumers with standard assignments".into())
+    } else if assignor == AssignorSupport::STREAMS {
+        Some(format!("it is a Kafka Streams application, with the assignor {assignor}"))
     } else {
-        (described.group.assignor == STREAMS_PROTOCOL).then_some("it is a Kafka Streams application")
+        (support(described) == AssignorSupport::Unsupported).then(|| {
+            format!(
+                "members with the assignor {} fail if their assignment lacks a partition. Stop them instead, and then \
+                 run `ottla groups reset` if you need to",
+                assignor.escape_debug()
+            )
+        })
     }
+}
+
+fn support(GroupOwnership { group, has_user_data, .. }: &GroupOwnership) -> AssignorSupport {
+    let is_classic = group.epoch.is_none() && !group.assignor.is_empty();
+    if is_classic { AssignorSupport::of(&group.assignor, *has_user_data) } else { AssignorSupport::Tested }
 }
 
 /// Returns whether a custom assignor has assigned a partition that the coordinator does not withhold.
@@ -237,9 +326,26 @@ pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Res
             return Err(Error::WiderPause { scope: scope.to_string(), entry });
         }
     }
+    store_added(admin, group, &resumed).await?;
     removed.extend(resumed.iter().cloned());
     remove(admin, group, &removed).await?;
     Ok(resumed)
+}
+
+/// Stores the position in partitions that `entries` have covered since their creation, so that no member has had one.
+async fn store_added(admin: &Admin, id: &str, entries: &[Pause]) -> Result<()> {
+    let entries = Vec::from_iter(entries.iter().filter(|entry| entry.partition.is_none()).cloned());
+    if entries.is_empty() {
+        return Ok(());
+    }
+    let group = match Pausable::find(admin, id).await {
+        Ok(group) if group.kind != GroupType::Share => group,
+        Err(Error::Client(error)) if error.is_retriable() => return Err(error.into()),
+        // The config outlives its group.
+        _ => return Ok(()),
+    };
+    let mut positions = positions::of_added(admin, id, group.read_partitions(&entries).await?).await?;
+    group.store_released(&mut positions).await.map(drop)
 }
 
 fn matches(pattern: &str, entry: &Pause) -> bool {
@@ -279,11 +385,13 @@ pub async fn covered(admin: &Admin, view: &GroupView, entries: &[Pause]) -> Resu
     let mut unenforced = BTreeSet::new();
     if view.kind != GroupType::Share {
         let described = admin.describe_ownership(id).await?;
-        if obstacle(&described).is_some() {
+        if !described.has_consumers || described.group.assignor == AssignorSupport::STREAMS {
             return Ok(Paused::new());
         }
+        // A group that an earlier release has reduced stays paused, whatever its assignor.
+        let is_ignored = obstacle(&described).is_some();
         let assigned = described.group.members.iter().flat_map(|member| &member.partitions);
-        unenforced.extend(assigned.filter(|of| is_unsubscribed(&described, of)).cloned());
+        unenforced.extend(assigned.filter(|of| is_ignored || is_unsubscribed(&described, of)).cloned());
         topics.extend(described.topics);
     }
     let assigned = view.group.members.iter().flat_map(|member| member.partitions.iter().cloned());
@@ -319,7 +427,10 @@ pub async fn require_released(
         end: Millis::MAX,
     });
     let not_paused = || Error::NotPaused { group: group.into(), state: state.into() };
-    match pausable.await_release(&Vec::from_iter(wanted), Instant::now(), |_| ()).await {
+    match pausable
+        .await_release(&Vec::from_iter(wanted), &mut Positions::default(), Instant::now(), |_| ())
+        .await
+    {
         Err(Error::PauseEnded(_)) => Err(not_paused()),
         // The client may not read the group's configs, or the broker has none.
         Err(Error::Client(error)) if !error.is_retriable() => Err(not_paused()),

@@ -157,6 +157,17 @@ impl ResetPlan {
         Ok(self)
     }
 
+    /// Fails with [`Error::GroupMoved`] if a partition's committed offset differs from that in an earlier plan.
+    pub fn check_unmoved(&self, earlier: &Self) -> Result<()> {
+        for (of, reset) in &self.partitions {
+            let before = earlier.partitions.get(of).and_then(|it| it.old);
+            if let Some((from, to)) = before.zip(reset.old).filter(|(from, to)| from != to) {
+                return Err(Error::GroupMoved { partition: of.clone(), from, to });
+            }
+        }
+        Ok(())
+    }
+
     /// Commits the new offsets. A share group also loses the delivery counts of these partitions.
     pub async fn commit(&self, admin: &Admin) -> Result<()> {
         let offsets = self.partitions.iter().map(|(of, reset)| (of.clone(), Offset(reset.new)));

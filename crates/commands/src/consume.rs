@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use ottla_admin::decode::Number;
+use ottla_admin::offsets::{self, Leaderless};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::start::Start;
 use ottla_admin::units::plural;
@@ -213,6 +214,23 @@ async fn note_committed(consumer: &Consumer, group: &str, wanted: &[TopicPartiti
     Ok(())
 }
 
+/// How long [`note_deleted`] may delay the start.
+const NOTE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// Names the offsets that were deleted before the group has read them.
+async fn note_deleted(admin: &Admin, group: &str, wanted: &[TopicPartition]) -> Result<()> {
+    let committed = admin.committed_offsets(group).await?;
+    let read = Vec::from_iter(wanted.iter().filter(|of| committed.contains_key(of)).cloned());
+    for (of, start) in offsets::lookup(admin, &read, OffsetSpec::Earliest, Leaderless::Skip).await? {
+        let first = committed[&of].offset;
+        if let Some(start) = start.filter(|start| first < start.offset) {
+            let (group, last) = (group.escape_debug(), start.offset + -1);
+            warning!("the offsets {first} to {last} of {of} were deleted before group {group} read them");
+        }
+    }
+    Ok(())
+}
+
 /// The state of a running `ottla consume`.
 struct Reading {
     admin: Admin,
@@ -266,6 +284,8 @@ impl Reading {
                 note_committed(&consumer, group, &wanted).await?;
             }
             let joining = admin.client().waiting(&format!("joining group {group}"));
+            // The consumer reports whatever makes this fail.
+            let _ = tokio::time::timeout(NOTE_TIMEOUT, note_deleted(admin, group, &wanted)).await;
             consumer.set_listener(Assigned(Arc::clone(&assigned), Some(joining)));
             consumer.subscribe(topics)?;
         } else {

@@ -118,6 +118,7 @@ pub fn run(args: Args) -> Result<()> {
             if let Some(line) = mirror.pending_offsets(mirror.topics.keys()) {
                 warning!("{line}, but not after its deletion");
             }
+            mirror.late_writes().iter().for_each(|line| warning!("{line}"));
             consent.confirm(&format!("delete mirror {name}"))?;
             ottla_mirror::delete(&admin, &name).await?;
             done(&name, "deleted", format)

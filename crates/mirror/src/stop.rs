@@ -8,7 +8,7 @@ use ottla_admin::{Error, Result};
 use ottla_client::Admin;
 use ottla_metadata::mirrors::{MirrorState, SOURCE_TOPIC_ID};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
-use ottla_mirroring::status::{Finding, HELD};
+use ottla_mirroring::status::{END_PREFIX, Finding, HELD};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use ottla_timers::Timer;
@@ -138,7 +138,7 @@ impl Stop {
 
     /// Changes the selected topics to `STOPPING`, all at once.
     async fn request(&mut self, admin: &Admin, mirror: &Mirror, arguments: &[String]) -> Result<()> {
-        let mut edits = Vec::new();
+        let (mut edits, mut ends) = (Vec::new(), Vec::new());
         for (name, topic) in active(mirror, arguments)? {
             if topic.state == MirrorState::Stopping {
                 self.requested.insert(name.to_owned());
@@ -147,9 +147,16 @@ impl Stop {
                 // them out.
                 let may_differ = topic.has_failed() || topic.state == MirrorState::LogAlignment;
                 let configs = Vec::from_iter(may_differ.then(|| (SOURCE_TOPIC_ID.to_owned(), None)));
+                ends.push((
+                    format!("{END_PREFIX}{name}"),
+                    source_end(topic).filter(|_| !may_differ).map(|it| it.to_string()),
+                ));
                 let edit = TopicEdit::new(name, topic.partitions.len(), configs);
                 edits.push(edit.with_state(Some(topic.state), MirrorState::Stopping));
             }
+        }
+        if !ends.is_empty() {
+            set_configs(admin, &mirror.name, ends).await?;
         }
         let mut rejection = None;
         for (name, result) in edit_topics(admin, edits).await {
@@ -162,6 +169,14 @@ impl Stop {
         let is_final = self.rejected_since.is_some_and(|since| since.elapsed() > REJECTED_FOR_MAX);
         rejection.filter(|it| is_final || it.is_retriable()).map_or(Ok(()), |error| Err(error.into()))
     }
+}
+
+/// Returns the sum of the end offsets that the leaders have last seen in the source, if all have seen one.
+fn source_end(topic: &Topic) -> Option<i64> {
+    let end = |report: &Option<MirrorPartition>| {
+        Some(report.as_ref()?.last_known_source_end_offset).filter(|end| *end >= 0)
+    };
+    topic.partitions.iter().try_fold(0i64, |sum, report| Some(sum.saturating_add(end(report)?)))
 }
 
 /// Keeps the expressions that `arguments` name, or else all, from finding new topics. Returns how many are held.

@@ -7,6 +7,7 @@
 mod apply;
 mod check;
 mod groups;
+mod late_writes;
 mod node;
 mod read;
 mod round;

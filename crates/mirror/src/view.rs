@@ -11,7 +11,7 @@ use ottla_metadata::mirrors::{MirrorState, PartitionSet};
 use ottla_mirroring::configs::DELETING;
 use ottla_mirroring::patterns::{self, Patterns, Selection};
 use ottla_mirroring::status::{
-    Finding, HAS_HIDDEN_TOPICS, Items, OFFSETS_PENDING_PREFIX, WRITABLE_PREFIX, some_of,
+    Finding, HAS_HIDDEN_TOPICS, Items, LATE_WRITES, OFFSETS_PENDING_PREFIX, WRITABLE_PREFIX, some_of,
 };
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
@@ -247,15 +247,26 @@ impl Mirror {
         self.finding(finding).map_or(Ok(()), |items| rejected(finding.describe(&items)))
     }
 
-    /// Returns a line for each finding of the sync loop, and for hidden topics, skipped records and pending offsets.
+    /// Returns a line for each finding of the sync loop, and for what else an operator should know.
     pub fn findings(&self) -> Vec<String> {
         let found =
             Finding::ALL.iter().filter_map(|finding| Some(finding.describe(&self.finding(*finding)?)));
         found
             .chain(self.hidden_topics())
             .chain(self.skipped_offsets())
+            .chain(self.late_writes())
             .chain(self.pending_offsets(self.topics.keys()))
             .collect()
+    }
+
+    /// Returns a line about the records that the source has got in stopped topics.
+    pub fn late_writes(&self) -> Option<String> {
+        let Items { listed, omitted } = Items::parse(self.get(LATE_WRITES)?);
+        let items =
+            some_of(listed.into_iter().chain(std::iter::repeat_n("another topic".to_owned(), omitted)));
+        Some(format!(
+            "the source has been written to since the stop, and those records are not copied: {items}"
+        ))
     }
 
     /// Returns a line about the offsets that the source deleted before they were copied, in read-only topics.

@@ -7,6 +7,7 @@ pub(crate) mod auto_topics;
 pub mod callers;
 pub mod context;
 pub mod coordinator_runtime;
+pub(crate) mod departures;
 pub(crate) mod fetch_session;
 mod groups;
 pub(crate) mod internal_topics;

@@ -17,6 +17,7 @@ pub use crate::authorizer::denial_budget::{DENIALS_MAX, DenialBudget, PRINCIPAL_
 pub use crate::authorizer::{AclPublisher, Authorizer};
 pub use crate::broker::auto_topics::{ERRORS_MAX, RecentErrors, automatic_topic};
 pub use crate::broker::coordinator_runtime::load::replay_log;
+pub use crate::broker::departures::Departures;
 pub use crate::broker::fetch_session::session::{CONSUMER_RECHECK, Report, Reread};
 pub use crate::broker::fetch_session::{
     FetchSessions, IDLE_BEFORE_EVICTION, IDLE_BEFORE_UNSUBSCRIBING, PARTITION_BYTES, SessionFetch, SessionIds,

@@ -1,6 +1,6 @@
-//! The notes about share groups whose dead letters would be lost, because their topic cannot take any.
+//! The notes about share groups whose dead letters would wait or be lost, because their topic cannot take any.
 //!
-//! A broker accepts such configs, as Apache Kafka does: the topic may be created later. A group or a topic whose
+//! A broker accepts a missing topic, as Apache Kafka does: it may be created later. A group or a topic whose
 //! configs this principal may not read is not reported.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,29 +41,31 @@ async fn check(client: &Client, broker: NodeId) -> Result<Vec<String>> {
         (rules.into_iter().next().unwrap_or_default(), Vec::from_iter(users.keys().copied()));
     let topics = describe(client, broker, Topic, &names, &[TOPIC_ENABLE]).await?;
     let notes = topics.iter().filter_map(|topic| {
-        let (problem, groups) = (problem(topic, &rules)?, users.get(topic.resource_name.as_str())?);
+        let ((fate, problem), groups) = (problem(topic, &rules)?, users.get(topic.resource_name.as_str())?);
         let (name, first) = (topic.resource_name.escape_debug(), groups.first()?.escape_debug());
         let groups = match groups.len() - 1 {
             0 => first.to_string(),
             others => format!("{first} and {}", plural(others, "other group")),
         };
-        Some(format!("the dead letters of group {groups} would be lost, because topic {name} {problem}"))
+        Some(format!("the dead letters of group {groups} would {fate}, because topic {name} {problem}"))
     });
     Ok(notes.collect())
 }
 
-/// Returns why a topic takes no dead letters from a broker with the configs `rules`, and the remedy.
-fn problem(topic: &DescribeConfigsResult, rules: &DescribeConfigsResult) -> Option<String> {
+/// Returns what becomes of the dead letters of a broker with the configs `rules`, and the cause with its remedy.
+fn problem(topic: &DescribeConfigsResult, rules: &DescribeConfigsResult) -> Option<(&'static str, String)> {
     let (name, error) = (topic.resource_name.as_str(), ErrorCode::from_wire(topic.error_code));
     if error == ErrorCode::InvalidTopicException {
-        Some(format!("has an invalid name; correct {TOPIC_NAME}"))
+        Some(("be lost", format!("has an invalid name; correct {TOPIC_NAME}")))
     } else if let Some(prefix) = value(rules, PREFIX).filter(|prefix| !name.starts_with(prefix)) {
-        Some(format!("lacks the prefix {prefix:?}; correct {TOPIC_NAME}"))
+        Some(("be lost", format!("lacks the prefix {prefix:?}; correct {TOPIC_NAME}")))
     } else if error == ErrorCode::UnknownTopicOrPartition {
-        (value(rules, AUTO_CREATE)? == "false")
-            .then(|| format!("does not exist; run `ottla topics create {name} --config {TOPIC_ENABLE}=true`"))
+        (value(rules, AUTO_CREATE)? == "false").then(|| {
+            ("wait", format!("does not exist; run `ottla topics create {name} --config {TOPIC_ENABLE}=true`"))
+        })
     } else {
-        (value(topic, TOPIC_ENABLE)? == "false")
-            .then(|| format!("does not accept them; run `ottla topics set {name} {TOPIC_ENABLE}=true`"))
+        (value(topic, TOPIC_ENABLE)? == "false").then(|| {
+            ("wait", format!("does not accept them; run `ottla topics set {name} {TOPIC_ENABLE}=true`"))
+        })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_client::{Client, Target};
-use ottla_mirroring::status::Finding;
+use ottla_mirroring::status::{Finding, LATE_WRITES};
 use ottla_model::NodeId;
 
 use crate::mirror_topics::{call, everything};
@@ -15,6 +15,11 @@ pub async fn notes(client: &Client, brokers: &[NodeId], timeout: Duration) -> Ve
     let describe = |id: &NodeId| {
         client.within(timeout, "describing mirrors", call(client, Target::Node(*id), everything()))
     };
+    let keys = [
+        (Finding::ConfigsDenied.key(), "topics whose configs are not all known"),
+        (Finding::ConfigsInvalid.key(), "topics whose configs are not all known"),
+        (LATE_WRITES, "stopped topics whose source has been written to since the stop"),
+    ];
     let mut causes = BTreeMap::<String, BTreeSet<&str>>::new();
     for response in join_all(brokers.iter().map(describe)).await.into_iter().flatten() {
         for topic in response.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.is_failed)) {
@@ -23,14 +28,11 @@ pub async fn notes(client: &Client, brokers: &[NodeId], timeout: Duration) -> Ve
                 .or_default()
                 .insert("failed partitions");
         }
-        let unknown = [Finding::ConfigsDenied, Finding::ConfigsInvalid].map(Finding::key);
-        for mirror in
-            response.mirrors.iter().filter(|it| it.configs.iter().any(|it| unknown.contains(&&*it.key)))
-        {
-            causes
-                .entry(mirror.name.to_string())
-                .or_default()
-                .insert("topics whose configs are not all known");
+        for mirror in &response.mirrors {
+            for (_, cause) in keys.iter().filter(|(key, _)| mirror.configs.iter().any(|it| *it.key == **key))
+            {
+                causes.entry(mirror.name.to_string()).or_default().insert(cause);
+            }
         }
     }
     let line = |(name, causes): (String, BTreeSet<&str>)| {

@@ -95,20 +95,23 @@ fn dead_letter_topic_is_noted_until_it_can_take_records() {
             let change = (format!("errors.deadletterqueue.{config}"), value.into());
             configs::alter(&admin, &Resource { kind, name: name.into() }, &[change], &[]).await.unwrap();
         };
-        for (topic, note) in [
-            ("dlq.a\nb", "group g would be lost, because topic dlq.a\\nb has an invalid name"),
-            ("failed", "topic failed lacks the prefix \"dlq.\""),
-            ("dlq.t", "`ottla topics create dlq.t --config"),
-        ] {
-            set(ConfigResourceType::Group, "g", "topic.name", topic).await;
-            expect(&admin, Status::Healthy, &[note]).await;
-        }
+        set(ConfigResourceType::Group, "g", "topic.name", "dlq.t").await;
+        expect(
+            &admin,
+            Status::Healthy,
+            &["would wait, because topic dlq.t does not exist; run `ottla topics create"],
+        )
+        .await;
+        set(ConfigResourceType::Broker, "", "topic.name.prefix", "other.").await;
+        expect(&admin, Status::Healthy, &["would be lost, because topic dlq.t lacks the prefix \"other.\""])
+            .await;
+        set(ConfigResourceType::Broker, "", "topic.name.prefix", "dlq.").await;
         set(ConfigResourceType::Broker, "", "auto.create.topics.enable", "true").await;
         expect(&admin, Status::Healthy, &[]).await;
 
         admin.create_topic(&NewTopic { name: "dlq.t".into(), ..Default::default() }).await.unwrap();
         set(ConfigResourceType::Group, "h", "topic.name", "dlq.t").await;
-        let note = "group g and 1 other group would be lost, because topic dlq.t does not accept them";
+        let note = "group g and 1 other group would wait, because topic dlq.t does not accept them";
         expect(&admin, Status::Healthy, &[note]).await;
         set(ConfigResourceType::Topic, "dlq.t", "group.enable", "true").await;
         expect(&admin, Status::Healthy, &[]).await;

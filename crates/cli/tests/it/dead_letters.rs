@@ -151,3 +151,20 @@ fn denial_of_a_user_group_is_reported_if_no_listener_reads_groups() {
     assert_eq!(health["status"], "healthy");
     assert!(health["notes"].to_string().contains("sasl.oauthbearer.groups.claim.name"), "{health}");
 }
+
+#[test]
+fn name_that_can_never_work_is_rejected_and_a_created_topic_is_not_compacted() {
+    let builder = TestBroker::builder().property("errors.deadletterqueue.auto.create.topics.enable", true);
+    let broker = start(builder.property("log.cleanup.policy", "compact"));
+    let at = &broker.bootstrap_servers();
+    remarks(at, &format!("configs set group g {NAME}=letters"), 1, "must start with \"dlq.\"");
+    remarks(at, &format!("configs set group g {NAME}=dlq.a/b"), 1, "Topic name is invalid");
+    prints(at, &format!("configs set group g {NAME}=dlq.t"));
+    prints(at, "topics create t -p 1 --config cleanup.policy=delete");
+    prints(at, "groups reset g t --share --to-earliest --yes");
+    prints(at, "produce t --value job");
+    prints(at, "consume t --share --group g -n 1 --ack reject");
+    until(|| prints(at, "topics list").contains("dlq.t"));
+    assert!(!prints(at, "configs describe topic dlq.t").contains("compact"));
+    assert!(prints(at, "configs describe topic dlq.t").contains("cleanup.policy"));
+}

@@ -162,3 +162,15 @@ fn partition_with_a_member_and_no_offset_is_marked() {
     assert!(note.as_str().unwrap().contains("auto.offset.reset=earliest"), "{note}");
     terminate(member);
 }
+
+#[test]
+fn share_group_at_latest_starts_at_the_first_record_that_is_not_due() {
+    let broker = broker();
+    let at = &broker.bootstrap_servers();
+    prints(at, &format!("topics create t -p 1 {SCHEDULED}"));
+    prints(at, "produce t --value past");
+    prints(at, "produce t --value waiting --deliver-at +30m");
+    prints(at, "produce t --value next");
+    assert_eq!(prints(at, "consume t --share --group g -n 1"), "next\n");
+    assert_eq!(json(at, "groups describe g")[0]["partitions"][0]["committed_offset"], 1);
+}

@@ -397,3 +397,26 @@ fn events_name_the_creation_start_and_stop_and_nothing_shows_the_status() {
     seen += &(events.to_string() + &site.node.log);
     assert!(site.node.log.contains("SET mirrors.m.topics.include") && !seen.contains("status."), "{seen}");
 }
+
+#[test]
+fn writes_to_the_source_after_the_stop_are_reported_unless_they_come_from_this_cluster() {
+    const LATE: &str =
+        "the source has been written to since the stop, and those records are not copied: 2 offsets in t\n";
+    let (source, site) = (Site::start(), Site::with(&["mirror.metadata.refresh.interval.ms=50"]));
+    let (from, to) = (&source.at, &site.at);
+    ["t", "back"].iter().for_each(|topic| fill(from, topic, 3));
+    site.mirror(from);
+    prints(to, "mirrors start m t back");
+    site.await_rows("lag", json!([[0], [0]]));
+    prints(to, "mirrors stop m --force --yes");
+
+    source.mirror(to);
+    prints(from, "mirrors start m back --truncate --yes");
+    produce(to, "produce back", "new\n");
+    source.await_rows("destination_offset", json!([[4]]));
+    produce(from, "produce t", "late\nlate\n");
+    until(|| prints(to, "mirrors describe m").contains(LATE));
+    assert!(prints(to, "cluster health").contains("written to since the stop"));
+    drop(source);
+    remarks(to, "mirrors delete m --yes", 0, LATE);
+}

@@ -126,7 +126,11 @@ fn consumer_reports_a_stopped_broker_and_its_return() {
 }
 
 #[test]
-fn member_reports_that_it_cannot_join_its_group() {
+fn member_reports_that_it_cannot_join_its_group_or_find_its_position() {
+    let pending = broker();
+    prints(&pending.bootstrap_servers(), "produce t --value a --create");
+    pending.inject(Fault::on(ApiKey::OffsetFetch).error(ErrorCode::UnstableOffsetCommit));
+    let mut joined = follow(&pending.bootstrap_servers(), "consume t -g g");
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "produce t --value a --create");
@@ -138,6 +142,7 @@ fn member_reports_that_it_cannot_join_its_group() {
             member.wait_for("COORDINATOR_NOT_AVAILABLE");
         }
     }
+    joined.wait_for("UNSTABLE_OFFSET_COMMIT");
 }
 
 #[test]

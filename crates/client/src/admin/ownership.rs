@@ -12,7 +12,7 @@ use ottla_protocol::api::describe_groups::{DescribeGroupsRequest, DescribeGroups
 use super::groups::{GroupDescription, GroupMember, coordinator, text};
 use super::{Admin, missing};
 use crate::error::{Error, Result};
-use crate::state::assignors::{decode_assignment, decode_subscription};
+use crate::state::assignors::{decode_assignment, decode_subscription, has_user_data};
 
 /// A group as returned by [`Admin::describe_ownership`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct GroupOwnership {
     pub claimed: BTreeMap<String, Vec<TopicPartition>>,
     /// Whether the members, if any, are consumers with assignments in the standard format.
     pub has_consumers: bool,
+    /// Whether an assignment of a stable classic group has user data.
+    pub has_user_data: bool,
 }
 
 impl Admin {
@@ -64,6 +66,7 @@ impl Admin {
             topics,
             claimed: BTreeMap::new(),
             has_consumers: true,
+            has_user_data: false,
         })
     }
 
@@ -101,6 +104,7 @@ impl Admin {
                 upgraded: None,
             });
         }
+        let has_user_data = group.members.iter().any(|it| has_user_data(it.member_assignment.clone()));
         let group = GroupDescription {
             id: id.to_owned(),
             coordinator: node,
@@ -110,7 +114,7 @@ impl Admin {
             assignment_epoch: None,
             members,
         };
-        Ok(GroupOwnership { group, topics, claimed, has_consumers })
+        Ok(GroupOwnership { group, topics, claimed, has_consumers, has_user_data })
     }
 }
 

@@ -149,7 +149,9 @@ impl Shared {
     async fn resolve_committed(&self, requested: Vec<(TopicPartition, u64)>) {
         let partitions: Vec<TopicPartition> =
             requested.iter().map(|(partition, _)| partition.clone()).collect();
-        match self.committed_once(&partitions).await {
+        let found = self.committed_once(&partitions).await;
+        *self.committed_failure.lock() = found.as_ref().err().cloned();
+        match found {
             Ok(found) => {
                 let mut core = self.core.lock();
                 for (partition, run) in requested {

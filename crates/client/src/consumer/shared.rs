@@ -46,6 +46,8 @@ pub(super) struct Shared {
     pub commit_turn: tokio::sync::Mutex<()>,
     /// The number of the last metadata update whose authentication failure the application has received.
     reported_update: AtomicU64,
+    /// Why the last lookup of committed offsets for the positions has failed.
+    pub committed_failure: Mutex<Option<Error>>,
     started: Instant,
 }
 
@@ -229,6 +231,7 @@ impl Shared {
             commits: watch::Sender::new(0),
             commit_turn: tokio::sync::Mutex::new(()),
             reported_update: AtomicU64::new(0),
+            committed_failure: Mutex::new(None),
             started: Instant::now(),
         })
     }
@@ -275,7 +278,7 @@ impl Shared {
         self.client.timeout(timeout, commits.wait_for(|commits| *commits == 0)).await;
     }
 
-    /// Returns why a partition has no position, as far as the metadata shows.
+    /// Returns why a partition has no position, as far as the metadata and the coordinator show.
     pub fn obstacle(&self, partition: &TopicPartition) -> Option<Error> {
         let failure = self.client.metadata_failure();
         let metadata = self.client.metadata();
@@ -287,7 +290,9 @@ impl Shared {
                 Some(_) => None,
             }),
         };
-        failure.or_else(|| code.map(|code| Error::broker(code, Some(partition.to_string()))))
+        let of_metadata =
+            failure.or_else(|| code.map(|code| Error::broker(code, Some(partition.to_string()))));
+        of_metadata.or_else(|| self.committed_failure.lock().clone())
     }
 
     /// Fails once for each metadata update that could not authenticate.

@@ -18,7 +18,9 @@ use bytes::Bytes;
 use ottla_model::TopicPartition;
 use ottla_protocol::Str;
 
-pub use wire::{decode_assignment, decode_subscription, encode_assignment, encode_subscription};
+pub use wire::{
+    decode_assignment, decode_subscription, encode_assignment, encode_subscription, has_user_data,
+};
 
 /// An assignor by its name in `partition.assignment.strategy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

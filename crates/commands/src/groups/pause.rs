@@ -1,21 +1,22 @@
 //! `ottla groups pause` and `resume`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
 use ottla_admin::groups::{self, GroupView};
-use ottla_admin::pause::{self, Owners, Pausable, Pause, Paused};
-use ottla_admin::quantity;
+use ottla_admin::pause::{self, Owners, Pausable, Pause, Paused, Positions, Start};
 use ottla_admin::selection::Selection;
 use ottla_admin::utc::Timestamp;
+use ottla_admin::{Error, quantity};
 use ottla_client::Admin;
 use ottla_client::admin::GroupType;
 use ottla_model::TopicPartition;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::exit::with_hint;
+use crate::exit::{Reported, with_hint};
+use crate::interrupt::Interrupt;
 use crate::select;
 use crate::table::{Format, Table};
 
@@ -24,6 +25,7 @@ pub const WAIT: Duration = Duration::from_secs(360);
 /// How long a wait takes before the command explains it, and before it suggests a remedy.
 const QUIET: Duration = Duration::from_secs(1);
 const PATIENT: Duration = Duration::from_secs(15);
+const STAYS: &str = "the pause stays; `ottla groups resume` ends it";
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -38,40 +40,71 @@ pub struct Args {
     /// Fail if members still own the partitions after this time; the pause stays [default: 6m]
     #[arg(long, value_name = "PERIOD", value_parser = quantity::period)]
     wait: Option<Duration>,
+    /// Where the group continues in a partition with records and no committed offset; latest is the present end
+    #[arg(long, value_enum, value_name = "POSITION")]
+    start: Option<StartAt>,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum StartAt {
+    Earliest,
+    Latest,
 }
 
 pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     let group = Pausable::find(admin, &args.group).await?;
     let added = pause::entries_for(admin, &args.topics, pause::end_after(args.period)).await?;
-    let (known, began) = (pause::entries(admin, &args.group).await?, Timestamp::now());
-    group.add(&added).await?;
-    let released = match group.kind {
-        GroupType::Share => Ok(()),
-        _ => await_release(&group, &args.group, &added, deadline(args.wait)).await,
-    };
-    if let Err(ottla_admin::Error::NotPausable(..)) = released {
-        // A group that was rebalancing has not shown its protocol before.
-        let own = Vec::from_iter(added.iter().filter(|entry| !known.contains(entry)).cloned());
-        pause::remove(admin, &args.group, &own).await?;
-    } else if group.kind != GroupType::Share {
-        // The entries do not say when an earlier pause began.
-        let began = known.iter().all(|entry| entry.end.0 <= began.0).then_some(began);
-        let _ = warn_of_lost_positions(admin, &args.group, &added, began).await;
+    let known = pause::entries(admin, &args.group).await?;
+    let start = args.start.map(|it| match it {
+        StartAt::Earliest => Start::Earliest,
+        StartAt::Latest => Start::Latest,
+    });
+    // The pause stores offsets, which would hide a mistaken topic. A failed lookup only loses the note.
+    let unread = unread_topics(admin, args, group.kind).await.unwrap_or_default();
+    let mut positions = group.add(&added, start).await?;
+    if group.kind != GroupType::Share {
+        let mut interrupt = Interrupt::listen()?;
+        let released = tokio::select! {
+            () = interrupt.received() => None,
+            released = await_release(&group, &args.group, &added, &mut positions, deadline(args.wait)) => Some(released),
+        };
+        match released {
+            Some(Ok(())) => {}
+            // A group that was rebalancing has not shown its protocol before.
+            Some(Err(error @ Error::NotPausable(..))) => {
+                let own = Vec::from_iter(added.iter().filter(|entry| !known.contains(entry)).cloned());
+                pause::remove(admin, &args.group, &own).await?;
+                return Err(error.into());
+            }
+            Some(Err(error @ Error::PauseEnded(_))) => return Err(error.into()),
+            failed => {
+                let _ = group.store_released(&mut positions).await;
+                warn_of_unstored(&args.group, &positions);
+                let Some(Err(error)) = failed else {
+                    note!("stopped by a signal; {STAYS}");
+                    return Err(Reported(interrupt.status().unwrap_or(1)).into());
+                };
+                return Err(with_hint(error, STAYS));
+            }
+        }
     }
-    released.map_err(|error| match error {
-        ottla_admin::Error::NotPausable(..) | ottla_admin::Error::PauseEnded(_) => error.into(),
-        _ => with_hint(error, "the pause stays; `ottla groups resume` ends it"),
-    })?;
-    // The pause is in force, so a failed lookup only loses the note.
-    let _ = note_unread_topics(admin, args, group.kind).await;
+    if let Some(caveat) = group.caveat().await {
+        warning!("{caveat}");
+    }
+    for topic in unread {
+        note!(
+            "group {} has no offset, assignment or subscription for {topic}; the pause applies if it starts to read that topic",
+            args.group.escape_debug()
+        );
+    }
     print(admin, &args.group, &added, format, "the group is paused, but has no topic that you may describe")
         .await
 }
 
-/// Names the paused topics that the group does not read, which are probably mistakes.
-async fn note_unread_topics(admin: &Admin, args: &Args, kind: GroupType) -> Result<()> {
+/// Returns the named topics that the group does not read, which are probably mistakes.
+async fn unread_topics<'a>(admin: &Admin, args: &'a Args, kind: GroupType) -> Result<BTreeSet<&'a str>> {
     if args.topics.is_empty() {
-        return Ok(());
+        return Ok(BTreeSet::new());
     }
     let view = GroupView::fetch(admin, &args.group, kind).await?;
     let committed = groups::offsets(admin, &args.group, kind).await?;
@@ -79,45 +112,23 @@ async fn note_unread_topics(admin: &Admin, args: &Args, kind: GroupType) -> Resu
     let mut read: BTreeSet<&str> =
         assigned.chain(committed.keys()).map(|partition| &*partition.topic).collect();
     read.extend(view.subscribed.iter().flatten().map(String::as_str));
-    let unread: BTreeSet<_> =
-        args.topics.iter().map(|it| it.topic.as_str()).filter(|it| !read.contains(it)).collect();
-    for topic in unread {
-        note!(
-            "group {} has no offset, assignment or subscription for {topic}; the pause applies if it starts to read that topic",
-            args.group.escape_debug()
-        );
-    }
-    Ok(())
+    Ok(args.topics.iter().map(|it| it.topic.as_str()).filter(|it| !read.contains(it)).collect())
 }
 
-/// A member's position is lost with its partition, unless it has committed it. Only the user knows the reset policy.
-async fn warn_of_lost_positions(
-    admin: &Admin,
-    id: &str,
-    added: &[Pause],
-    began: Option<Timestamp>,
-) -> Result<()> {
-    let (view, committed) =
-        (GroupView::fetch(admin, id, GroupType::Classic).await?, admin.committed_offsets(id).await?);
-    let unset = Vec::from_iter(
-        pause::covered(admin, &view, added).await?.into_keys().filter(|of| !committed.contains_key(of)),
-    );
-    let topics = unset.chunk_by(|a, b| a.topic == b.topic).map(|same| {
-        format!(
-            "{}:{}",
-            same[0].topic,
-            Vec::from_iter(same.iter().map(|of| of.partition.to_string())).join(",")
-        )
-    });
-    if !unset.is_empty() {
-        let (id, topics) = (id.escape_debug(), Vec::from_iter(topics).join(" "));
-        let began = began.map_or("START_OF_THE_PAUSE".into(), |time| time.0.to_string());
+/// Names the commands that store the positions in partitions which are still owned.
+fn warn_of_unstored(id: &str, positions: &Positions) {
+    let mut by_offset = BTreeMap::<_, Vec<_>>::new();
+    for (of, offset) in positions.iter() {
+        by_offset.entry(offset).or_default().push(format!("{}:{}", of.topic, of.partition));
+    }
+    for (offset, partitions) in by_offset {
         warning!(
-            "without a committed offset, consumers with auto.offset.reset=latest skip what is written during the \
-             pause; `ottla groups reset {id} {topics} --to-time {began}` keeps that, and skips only older records"
+            "a position is not stored yet; unless the owner commits, run `ottla groups reset {} {} --to-offset \
+             {offset}` before you resume",
+            id.escape_debug(),
+            partitions.join(" ")
         );
     }
-    Ok(())
 }
 
 pub async fn resume(admin: &Admin, group: &str, topics: &[Selection], format: Format) -> Result<()> {
@@ -142,6 +153,7 @@ pub async fn await_release(
     group: &Pausable<'_>,
     id: &str,
     wanted: &[Pause],
+    positions: &mut Positions,
     deadline: Instant,
 ) -> ottla_admin::Result<()> {
     let (start, mut reported, mut has_advised) = (Instant::now(), None, false);
@@ -156,7 +168,7 @@ pub async fn await_release(
             );
         }
     };
-    group.await_release(wanted, deadline, report).await
+    group.await_release(wanted, positions, deadline, report).await
 }
 
 /// Prints the state of the partitions that `entries` cover. The change is complete, so a failed lookup is a warning.

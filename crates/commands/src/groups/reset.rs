@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ottla_admin::live_reset::LiveReset;
+use ottla_admin::live_reset::{self, LiveReset};
 use ottla_admin::offsets::Leaderless;
-use ottla_admin::pause::Pausable;
+use ottla_admin::pause::{Pausable, Positions};
 use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::{groups, quantity};
@@ -19,12 +19,15 @@ use ottla_model::{Millis, TopicPartition};
 use super::offsets_file;
 use super::pause::{WAIT, await_release, deadline};
 use crate::confirm::Consent;
-use crate::exit::{Reported, usage};
+use crate::exit::{Reported, usage, with_hint};
 use crate::interrupt::Interrupt;
 use crate::plan_file::Plan;
 use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
+
+const MOVED: &str =
+    "this offset was not changed; use --to-offset, or run `ottla groups pause` before the shift";
 
 #[derive(clap::Args)]
 pub struct Reset {
@@ -130,6 +133,11 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
     if existing.is_none() {
         note!("group {} does not exist; this reset creates it", args.group);
     }
+    if let Some(group) = &running
+        && let Some(caveat) = group.caveat().await
+    {
+        warning!("{caveat}");
+    }
     let prompts = args.consent.is_open();
     if args.dry_run || prompts || running.is_none() {
         explain(&plan);
@@ -142,47 +150,78 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
     let action = if running.is_some() { "pause and reset" } else { "reset" };
     args.consent.confirm(&format!("{action} {} in {}", args.group, select::describe(&partitions)))?;
     if let Some(group) = running {
-        return reset_live(admin, &group, args, &partitions, &to, format).await;
+        return reset_live(admin, &group, args, &plan, &to, format).await;
     }
     plan.commit(admin).await?;
     if prompts { Ok(()) } else { print(&plan, format) }
 }
 
-/// Pauses the partitions, commits the offsets that result from their final positions, and removes that pause.
+/// Resets the partitions of `preview` in as many rounds as their pauses need, and prints what it has committed.
 async fn reset_live(
     admin: &Admin,
     group: &Pausable<'_>,
     args: &Reset,
-    partitions: &[TopicPartition],
+    preview: &ResetPlan,
     to: &ResetTo,
     format: Format,
 ) -> Result<()> {
-    let (mut interrupt, deadline) = (Interrupt::listen()?, deadline(args.wait));
-    let live = LiveReset::new(admin, group, &args.group, partitions, args.wait.unwrap_or(WAIT));
-    let planned = async {
-        await_release(group, &args.group, &live.entries, deadline).await?;
-        ResetPlan::of_running(admin, &args.group, partitions, to).await
-    };
+    let partitions = Vec::from_iter(preview.partitions.keys().cloned());
+    let (mut interrupt, mut done) =
+        (Interrupt::listen()?, ResetPlan { partitions: BTreeMap::new(), ..preview.clone() });
+    let mut result = Ok(());
+    for round in live_reset::rounds(admin, &partitions) {
+        let live = LiveReset::new(admin, group, &args.group, round, args.wait.unwrap_or(WAIT));
+        let planned = async {
+            await_release(group, &args.group, &live.entries, &mut Positions::default(), deadline(args.wait))
+                .await?;
+            let plan = ResetPlan::of_running(admin, &args.group, round, to).await?;
+            if matches!(to, ResetTo::Shift(1..)) {
+                plan.check_unmoved(preview).map_err(|error| with_hint(error, MOVED))?;
+            }
+            Ok(plan)
+        };
+        result = run_round(&live, planned, &mut interrupt, &mut done).await;
+        if result.is_err() {
+            break;
+        }
+    }
+    if !done.partitions.is_empty() {
+        explain(&done);
+        print(&done, format)?;
+        if done.partitions.len() < partitions.len() {
+            warning!("only these {} of the {} partitions are reset", done.partitions.len(), partitions.len());
+        }
+    }
+    result
+}
+
+/// Pauses some partitions, commits the `planned` offsets, and removes that pause. It adds those offsets to `done`.
+async fn run_round(
+    live: &LiveReset<'_>,
+    planned: impl Future<Output = Result<ResetPlan>>,
+    interrupt: &mut Interrupt,
+    done: &mut ResetPlan,
+) -> Result<()> {
     // A signal interrupts only the wait, so that the outcome of each change is known.
     let interruptible = async {
         tokio::select! {
             biased;
             () = interrupt.received() => {
-                note!("stopped by a signal; no offset was changed");
+                note!("stopped by a signal{}", if done.partitions.is_empty() { "; no offset was changed" } else { "" });
                 Err(Reported(interrupt.status().unwrap_or(1)).into())
             }
-            plan = planned => anyhow::Ok(plan?),
+            plan = planned => plan,
         }
     };
     let outcome = live.run(interruptible).await;
+    outcome.rewound().iter().for_each(|line| warning!("{line}"));
     let until = Timestamp(live.end.0).to_seconds();
     let plan = outcome.reset.inspect_err(|_| {
         if outcome.resumed.is_err() {
             warning!("the partitions may stay paused until {until}");
         }
     })?;
-    explain(&plan);
-    print(&plan, format)?;
+    done.partitions.extend(plan.partitions);
     outcome.resumed.with_context(|| format!("the offsets are reset, but stay paused until {until}"))
 }
 

@@ -1,18 +1,29 @@
 //! Pausing and resuming the partitions of a group.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ottla_admin::groups::{GroupView, type_of};
-use ottla_admin::pause::{self, Pausable};
-use ottla_admin::quantity;
+use ottla_admin::pause::{self, Pausable, Pause, Start};
 use ottla_admin::selection::Selection;
+use ottla_admin::units::plural;
+use ottla_admin::{Error, quantity};
+use ottla_client::Admin;
+use tokio::time::Instant;
 
 use super::group::find;
 use super::group_changes::subpage;
+use super::live_reset;
 use crate::failure::Failure;
 use crate::ui::form::{Field, Form};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
+
+const STARTS: [(&str, &str); 3] = [
+    ("", "Pause only if the partition is empty"),
+    ("earliest", "Continue at the earliest record"),
+    ("latest", "Continue at the present end"),
+];
 
 fn form<'a>(visit: &'a Visit, button: &'static str, id: &str, topics: &BTreeSet<String>) -> Form<'a> {
     let topics = [("", "All")].into_iter().chain(topics.iter().map(|it| (&**it, &**it)));
@@ -37,18 +48,63 @@ pub async fn pause(visit: &Visit) -> Outcome {
     let topics = pause::covered(admin, &view, &all).await?.into_keys().map(|of| of.topic.to_string());
     let form = form(visit, "Pause", id, &topics.collect())
         .text("The members keep running, and stop reading these partitions. Retention continues.")
-        .field(Field::text("for", "For").placeholder("Until it is resumed").help("A period, such as 30m."));
+        .field(Field::text("for", "For").placeholder("Until it is resumed").help("A period, such as 30m."))
+        .field(Field::select("start", "Without a committed offset", STARTS));
     let change = async {
         let period = visit.params.has("for").then(|| quantity::period(visit.params.get("for"))).transpose();
         let end = pause::end_after(period.map_err(|reason| Failure::invalid(format!("For: {reason}.")))?);
-        let group = Pausable::find(admin, id).await?;
-        group.add(&pause::entries_for(admin, &selections(visit)?, end).await?).await?;
+        let start = match visit.params.get("start") {
+            "" => None,
+            "earliest" => Some(Start::Earliest),
+            "latest" => Some(Start::Latest),
+            _ => {
+                return Err(Failure::invalid("Choose where the group continues without a committed offset."));
+            }
+        };
+        let added = pause::entries_for(admin, &selections(visit)?, end).await?;
+        // It completes even if the request is cancelled, so that no position is lost.
+        let paused = tokio::spawn(add(admin.clone(), id.clone(), added, start, live_reset::wait(visit)));
+        let caveat = paused.await.expect("invariant: the pause is neither cancelled nor does it panic")?;
+        let caveat = caveat.map(|it| format!(" Note that {it}.")).unwrap_or_default();
         Reply::done(
             Url::group(id, ""),
-            "Paused. A member stops reading when it has released the partition.".to_owned(),
+            format!("Paused. A member stops reading when it has released the partition.{caveat}"),
         )
     };
     form.submit(subpage(id, "Pause partitions"), change).await
+}
+
+/// Adds the entries, and waits for the release only to store positions. Returns the group's caveat.
+async fn add(
+    admin: Admin,
+    id: String,
+    added: Vec<Pause>,
+    start: Option<Start>,
+    wait: Duration,
+) -> Result<Option<String>, Failure> {
+    let group = Pausable::find(&admin, &id).await?;
+    let mut positions = group.add(&added, start).await.map_err(|error| match error {
+        Error::NoPosition { partitions, .. } => Failure::invalid(format!(
+            "The group has no committed offset in {}, among them {}. Choose where it continues there.",
+            plural(partitions.len(), "partition"),
+            partitions[0]
+        )),
+        error => error.into(),
+    })?;
+    if !positions.is_empty()
+        && let Err(error) = group.await_release(&added, &mut positions, Instant::now() + wait, |_| ()).await
+        && let Some((of, offset)) = positions.iter().next()
+    {
+        // A member that has released a partition has forgotten its position, so the pause must stay.
+        let failure = Failure::from(error);
+        let message = format!(
+            "The pause stays, but a position is not stored. Before you resume, reset the partitions without a \
+             committed offset, such as {of} to offset {offset}. {}",
+            failure.message
+        );
+        return Err(Failure { message, ..failure });
+    }
+    Ok(group.caveat().await)
 }
 
 pub async fn resume(visit: &Visit) -> Outcome {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_admin::live_reset::LiveReset;
+use ottla_admin::live_reset::{self, LiveReset, LiveResetOutcome};
 use ottla_admin::offsets::Leaderless;
-use ottla_admin::pause::{self, Pausable};
+use ottla_admin::pause::{self, Pausable, Positions};
 use ottla_admin::reset::{ResetPlan, ResetTo};
 use ottla_admin::{Error, units};
 use ottla_client::Admin;
@@ -31,7 +31,8 @@ pub enum Pausing {
     Needed,
 }
 
-fn wait(visit: &Visit) -> Duration {
+/// Returns how long the members have to release the partitions.
+pub fn wait(visit: &Visit) -> Duration {
     visit.admin().client().api_timeout() * WAIT_API_TIMEOUTS
 }
 
@@ -123,17 +124,34 @@ async fn reset(
     if group.kind == GroupType::Share {
         return Err(Failure::invalid("A share group cannot be reset while it runs. Stop its members first."));
     }
-    let live = LiveReset::new(admin, &group, id, partitions, wait);
-    let deadline = Instant::now() + wait;
-    let planned = async {
-        group.await_release(&live.entries, deadline, |_| ()).await?;
-        let mut plan = ResetPlan::of_running(admin, id, partitions, to).await?;
-        fit_to_review(&mut plan, reviewed)?;
-        Ok::<_, Failure>(plan)
-    };
-    let outcome = live.run(planned).await;
+    let mut done = 0;
+    for round in live_reset::rounds(admin, partitions) {
+        let live = LiveReset::new(admin, &group, id, round, wait);
+        let planned = async {
+            group
+                .await_release(&live.entries, &mut Positions::default(), Instant::now() + wait, |_| ())
+                .await?;
+            let mut plan = ResetPlan::of_running(admin, id, round, to).await?;
+            fit_to_review(&mut plan, &reviewed[done..])?;
+            Ok(plan)
+        };
+        conclude(&live, live.run(planned).await).map_err(|failure| match done {
+            0 => failure,
+            _ => Failure {
+                message: format!("The first {done} partitions are reset. {}", failure.message),
+                ..failure
+            },
+        })?;
+        done += round.len();
+    }
+    Ok(())
+}
+
+fn conclude(live: &LiveReset<'_>, outcome: LiveResetOutcome<Failure>) -> Result<(), Failure> {
     let until = units::time(live.end.0);
-    match (outcome.reset, outcome.resumed.map_err(Failure::from)) {
+    let rewound = outcome.rewound().map(|it| format!(" Note that {it}.")).unwrap_or_default();
+    let reset = outcome.reset.map_err(|it| Failure { message: format!("{}{rewound}", it.message), ..it });
+    match (reset, outcome.resumed.map_err(Failure::from)) {
         (Ok(_), Ok(())) => Ok(()),
         (Err(failure), Ok(())) => Err(failure),
         (Err(failure), Err(_)) => {

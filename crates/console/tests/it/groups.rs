@@ -197,7 +197,7 @@ async fn running_group_is_reset_with_one_form_and_keeps_only_its_other_pauses() 
         Vec::from_iter(entries.iter().map(ToString::to_string))
     };
 
-    let review = browser.fill("/group/reset?id=g", &[("to", "shift"), ("at", "-3")]).await;
+    let review = browser.fill("/group/reset?id=g", &[("topic", "t"), ("to", "shift"), ("at", "-3")]).await;
     assert_eq!(review.shows(200, "The group is running").rows(), ["t 0 4 1 -3"]);
     assert_eq!(pauses().await, ["u"]);
     // The group commits after the review, as a running one does.
@@ -206,6 +206,23 @@ async fn running_group_is_reset_with_one_form_and_keeps_only_its_other_pauses() 
     page.shows(200, "Reset the offsets of 1 partition.");
     assert_eq!(records.unwrap().iter().next().unwrap().offset(), Offset(1));
     assert_eq!(pauses().await, ["u"]);
+}
+
+#[tokio::test]
+async fn pause_of_a_partition_with_records_and_no_offset_needs_a_start() {
+    let world = world().await;
+    commit(&world, "g", 4).await;
+    world.topic("u", 1).await;
+    world.send(Record::to("u").value("v")).await;
+    let mut browser = world.console(|_| {});
+    browser
+        .fill("/group/pause?id=g", &[("topic", "u")])
+        .await
+        .shows(400, "no committed offset in 1 partition");
+    assert_eq!(pause::entries(&world.admin, "g").await.unwrap(), []);
+    browser.fill("/group/pause?id=g", &[("topic", "u"), ("start", "latest")]).await.shows(200, "Paused.");
+    let offsets = world.admin.committed_offsets("g").await.unwrap();
+    assert_eq!(offsets[&TopicPartition::new("u", 0)].offset, Offset(1));
 }
 
 #[tokio::test]

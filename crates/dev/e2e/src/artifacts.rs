@@ -77,6 +77,11 @@ pub fn release_0_4_binary() -> Result<PathBuf> {
     release_binary("79aac3f", "OTTLA_0_4_BIN")
 }
 
+/// Returns `OTTLA_0_5_BIN`, or else builds release 0.5.0 from the repository's history.
+pub fn release_0_5_binary() -> Result<PathBuf> {
+    release_binary("d916f37", "OTTLA_0_5_BIN")
+}
+
 fn release_binary(commit: &str, variable: &str) -> Result<PathBuf> {
     tier::require(Need::EarlierRelease)?;
     if let Some(path) = std::env::var_os(variable).map(PathBuf::from) {

@@ -138,7 +138,7 @@ impl SourceGroups<'_> {
                 match self.admin.client().within(timeout, "reading offsets", read).await {
                     Ok(offsets) if offsets.is_empty() && !group.exists => return,
                     Ok(offsets) => {
-                        let missing_configs = match group.is_share && self.is_verifying {
+                        let missing_configs = match self.is_verifying {
                             true => self.missing_configs(&id).await,
                             false => Vec::new(),
                         };

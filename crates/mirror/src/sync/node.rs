@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_client::ClientConfig;
 use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, ConfigsImage};
-use ottla_mirroring::status::{Finding, SERVED, VERIFIED};
+use ottla_mirroring::status::{END_PREFIX, Finding, LATE_WRITES, SERVED, VERIFIED};
 use ottla_model::ConfigResourceType;
 
 use crate::configs::BOOTSTRAP_SERVERS;
@@ -67,8 +67,11 @@ impl Orders {
     pub fn read(node: &impl Node, mirror: &str) -> Self {
         let image = node.configs();
         let mut configs = all_mirrors(&image).remove(mirror).unwrap_or_default();
-        let is_result =
-            |key: &str| [SERVED, VERIFIED].contains(&key) || Finding::ALL.iter().any(|it| it.key() == key);
+        let is_result = |key: &str| {
+            [SERVED, VERIFIED, LATE_WRITES].contains(&key)
+                || key.starts_with(END_PREFIX)
+                || Finding::ALL.iter().any(|it| it.key() == key)
+        };
         configs.0.retain(|key, _| !is_result(key));
         let mut orders = Self { configs, interval: node.refresh_interval(), ..Self::default() };
         for (topic, own) in image.iter().filter(|(resource, _)| resource.kind == ConfigResourceType::Topic) {

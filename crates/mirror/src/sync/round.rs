@@ -425,7 +425,7 @@ fn needs_source(orders: &Orders) -> bool {
     orders.exists() && (has_topics || (!is_paused && discovers()))
 }
 
-fn connect(config: ClientConfig) -> Result<Admin, String> {
+pub fn connect(config: ClientConfig) -> Result<Admin, String> {
     let timeout_ms = REQUEST_TIMEOUT.as_millis();
     let config = config
         .with("client.id", "ottla-mirror-sync")

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use futures_util::future::join;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use super::late_writes;
 use super::node::{Node, all_mirrors};
 use super::round::{Rounds, SyncStatus};
 
@@ -35,7 +37,8 @@ pub async fn run(mut node: impl Node, statuses: Statuses) {
             running.entry(name.clone()).or_insert_with(|| {
                 let status = Arc::default();
                 statuses.0.lock().insert(name.clone(), Arc::downgrade(&status));
-                tasks.spawn(Rounds::new(node.clone(), name.clone(), status).run())
+                let rounds = Rounds::new(node.clone(), name.clone(), status).run();
+                tasks.spawn(join(rounds, late_writes::watch(node.clone(), name.clone())))
             });
         }
         running.extract_if(.., |name, _| !mirrors.contains_key(name)).for_each(|(_, task)| task.abort());

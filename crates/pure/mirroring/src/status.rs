@@ -1,7 +1,8 @@
 //! The `status.` keys of a mirror, through which the commands and the sync loop communicate.
 //!
-//! The commands write [`HELD`], [`REQUEST`], [`VERIFY`] and [`UNCHECKED`]. The loop writes [`SERVED`], [`VERIFIED`] and
-//! the findings. A broker adds keys about single topics when it describes a mirror; those are not stored.
+//! The commands write [`HELD`], [`REQUEST`], [`VERIFY`], [`UNCHECKED`] and the keys of [`END_PREFIX`]. The loop writes
+//! [`SERVED`], [`VERIFIED`], [`LATE_WRITES`] and the findings. A broker adds keys about single topics when it describes
+//! a mirror; those are not stored.
 
 use ottla_metadata::mirrors::PartitionSet;
 
@@ -19,6 +20,11 @@ pub const VERIFY: &str = "status.verify";
 pub const VERIFIED: &str = "status.verified";
 /// Set until the loop has checked the source's login, cluster id and rights.
 pub const UNCHECKED: &str = "status.unchecked";
+
+/// With a topic's name: the sum of the source's end offsets when the topic was stopped.
+pub const END_PREFIX: &str = "status.end.";
+/// The [`Items`] of the stopped topics that have grown in the source.
+pub const LATE_WRITES: &str = "status.late.writes";
 
 /// With a topic's name: the partitions that accept writes while the topic is `STOPPING`.
 pub const WRITABLE_PREFIX: &str = "status.writable.";

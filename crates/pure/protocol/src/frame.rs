@@ -51,6 +51,7 @@ fn begin_request(
     client_id: Option<crate::Str>,
 ) -> Result<Encoder, EncodeError> {
     let mut e = Encoder::frame();
+    e.limit_strings();
     let header = RequestHeader {
         request_api_key: key.number(),
         request_api_version: version,

@@ -9,6 +9,7 @@ use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
 use crate::broker::auto_topics::Requester;
+use crate::broker::departures::is_librdkafka;
 use crate::counters::ConnectionMeter;
 use crate::quotas::Client;
 
@@ -54,6 +55,11 @@ impl RequestContext {
     /// Returns the names that select the sender's quotas.
     pub(crate) fn client(&self) -> Client<'_> {
         Client::new(&self.principal.name, self.client_id.as_ref())
+    }
+
+    /// Returns whether the sender is built on librdkafka.
+    pub(crate) fn is_from_librdkafka(&self) -> bool {
+        self.meter.as_ref().and_then(|meter| meter.software()).is_some_and(|it| is_librdkafka(&it))
     }
 
     /// Returns the sender's user, or without a login its address.

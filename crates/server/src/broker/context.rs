@@ -12,6 +12,7 @@ use ottla_protocol::Str;
 use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Threads;
 
+use super::departures::Departures;
 use super::lost_leaders::LostLeaders;
 use super::notices::Notices;
 use super::ticks::Ticks;
@@ -48,6 +49,7 @@ pub struct BrokerContext {
     pub(crate) quotas: ClientQuotas,
     pub(crate) ticks: Ticks,
     pub(crate) lost_leaders: LostLeaders,
+    pub(crate) departures: Departures,
     pub(crate) network_threads: Arc<NetworkThreads>,
     /// The clients' mistakes that were logged recently: the error code, the object, and the client's address and id.
     pub logged_mistakes: LogLimit<(i16, String, IpAddr, Option<Str>)>,
@@ -73,6 +75,9 @@ impl BrokerContext {
             quotas: ClientQuotas::new(&config.layers()),
             ticks: Ticks::new(&config.layers()),
             lost_leaders: LostLeaders::default(),
+            departures: Departures::new(Duration::from_millis(
+                config.lifecycle.session_timeout_ms.max(0) as u64
+            )),
             counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
             load,
             config,

@@ -22,6 +22,7 @@ mod local;
 mod position;
 mod recorder;
 mod router;
+mod share_starts;
 pub(crate) mod source;
 pub(crate) mod throttle;
 

@@ -113,8 +113,13 @@ impl Broker {
         let state_client =
             StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
         let share_groups = ShareGroups::new(groups.clone(), state_client);
-        let share_leader =
-            Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
+        let share_leader = Arc::new(ShareLeader::new(
+            context.clone(),
+            &network,
+            partitions.clone(),
+            share_state.clone(),
+            mirrors.clone(),
+        ));
         let lag = NextRecords::new(&context, network.clone(), partitions.clone());
         let caller_proofs = CallerProofs::new(context.clone(), network.clone());
         let verifier = Verifier::new(context.clone(), network.clone(), transactions.clone());

@@ -206,6 +206,7 @@ impl Reconciler {
 
     /// Applies the changes between the previous image and `image`.
     pub fn apply(&mut self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
+        self.broker.departures.follow(image);
         let deleted_topics = self.apply_to_partitions(image, changes);
         self.listeners.notify_image(&ImageUpdate { image, changes, deleted_topics: &deleted_topics });
     }

@@ -7,6 +7,7 @@ use ottla_controller::LOST_SESSION_PART;
 use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatResponse;
 use tokio::time::Instant;
 
+use super::departures::CachedAsCoordinator;
 use crate::config::ServerConfig;
 
 /// A conservative local estimate of whether the controller still considers this broker alive.
@@ -26,6 +27,8 @@ pub struct Session {
     pub full_timeout: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     pub last_heard: parking_lot::Mutex<Option<Instant>>,
+    /// Delays the end of the session in a controlled shutdown.
+    pub as_coordinator: CachedAsCoordinator,
 }
 
 impl Session {
@@ -39,7 +42,12 @@ impl Session {
         let lost_ms = i64::from(lifecycle.session_timeout_ms) / LOST_SESSION_PART;
         let timeout = Duration::from_millis(sure_ms.min(lost_ms).max(0) as u64);
         let full_timeout = Duration::from_millis(lifecycle.session_timeout_ms.max(0) as u64);
-        Arc::new(Self { timeout, full_timeout, last_heard: parking_lot::Mutex::default() })
+        Arc::new(Self {
+            timeout,
+            full_timeout,
+            last_heard: parking_lot::Mutex::default(),
+            as_coordinator: CachedAsCoordinator::default(),
+        })
     }
 
     /// Returns whether the broker is certain to be unfenced at `now`, assuming that clocks run at the same rate.

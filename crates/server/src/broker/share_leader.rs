@@ -38,11 +38,12 @@ use tokio::task::AbortHandle;
 
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
+use super::mirror::Mirrors;
 use super::partition::{PartitionHandle, Partitions};
 use super::share_state::ShareState;
 use batch_cache::BatchCache;
 use dead_letters::DeadLetterWriter;
-pub use dead_letters::{DEAD_LETTERS_REFUSED, takes_dead_letters};
+pub use dead_letters::{DEAD_LETTERS_REFUSED, flaw_of_dead_letter_topic, takes_dead_letters};
 use group::Group;
 pub use group::PartitionKey;
 use led_partition::Services;
@@ -98,6 +99,7 @@ impl ShareLeader {
         network: &Arc<RpcNetwork>,
         partitions: Arc<Partitions>,
         state: Arc<ShareState>,
+        mirrors: Arc<Mirrors>,
     ) -> Self {
         let sessions_max = broker.layers().get(broker_key!("group.share.max.share.sessions")) as usize;
         let bytes_max = broker.config.resources.share_partitions_bytes();
@@ -105,6 +107,7 @@ impl ShareLeader {
             spans: SpanBudget::new(bytes_max),
             batches: BatchCache::new(bytes_max),
             kept_pauses: Mutex::default(),
+            mirrors,
             persister: Persister::new(&broker, network.clone(), state),
             dead_letters: DeadLetterWriter::new(broker.clone(), network.clone(), partitions.clone()),
             partitions,

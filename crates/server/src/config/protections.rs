@@ -88,6 +88,47 @@ pub fn is_protection(name: &str) -> bool {
     }
 }
 
+/// Returns the protection in which a name ends, after a prefix that a node does not read.
+///
+/// Plugins have the configs of their clients and servers under prefixes of their own, and those are no slips.
+pub(super) fn behind_unread_prefix(name: &str, is_listener: impl Fn(&str) -> bool) -> Option<&'static str> {
+    const OF_PLUGINS: [&str; 6] =
+        ["listener.name.", "confluent.", "kafka.rest.", "zookeeper.", "rlmm.", "rsm."];
+    const OF_CLIENTS: [&str; 6] =
+        ["ssl.cipher.", "ssl.crl.", "ssl.enabled.", "ssl.engine.", "ssl.truststore.", "sasl.jaas."];
+    const OF_SERVERS: [&str; 3] = ["listener", "max.connection", "sasl.enabled."];
+    const OWN_WORDS: [&str; 11] = [
+        "broker",
+        "server",
+        "listener",
+        "ssl",
+        "tls",
+        "sasl",
+        "sasl_ssl",
+        "sasl_plaintext",
+        "plain",
+        "gssapi",
+        "oauthbearer",
+    ];
+    let ends =
+        RESTRICTIONS.iter().filter_map(|base| Some((name.strip_suffix(base)?.strip_suffix('.')?, *base)));
+    let (prefix, base) = ends.min_by_key(|(prefix, _)| prefix.len())?;
+    let is_shared = OF_CLIENTS.iter().chain(&OF_SERVERS).any(|it| base.starts_with(it));
+    let is_own_word = |word| OWN_WORDS.contains(&word) || word.starts_with("scram-") || is_listener(word);
+    let is_slip = match Vec::from_iter(prefix.split('.'))[..] {
+        ["listener", "name"] | ["listener", "name", "oauthbearer"] => true,
+        ["listener", "name", listener, mechanism] => {
+            is_listener(listener) && base.starts_with("sasl.oauthbearer.") && mechanism != "oauthbearer"
+        }
+        ["confluent"] => !is_shared,
+        ref words => {
+            words.iter().copied().all(is_own_word)
+                || !is_shared && !OF_PLUGINS.iter().any(|it| name.starts_with(it))
+        }
+    };
+    is_slip.then_some(base)
+}
+
 /// Returns the topic policies in a node's own configs, where they would have no effect.
 pub(super) fn static_policies(properties: &Properties) -> impl Iterator<Item = Unapplied> {
     const REMEDY: &str = "a topic policy is a dynamic config; remove it here, and set it with `ottla configs set broker default`";

@@ -15,7 +15,8 @@ use super::listeners::SecurityProtocol;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
 use super::protections::{
-    ALIASES, ALLOW_LISTS, DIRECTORIES, is_protection, loosens, misplaced_oauth_options, static_policies,
+    ALIASES, ALLOW_LISTS, DIRECTORIES, behind_unread_prefix, is_protection, loosens, misplaced_oauth_options,
+    static_policies,
 };
 use super::security::{listener_prefix, used_listeners};
 use super::support::has_effect;
@@ -195,7 +196,13 @@ impl Names {
         if let Some(right) = self.aliases.get(&folded) {
             return Some((right.clone(), Difference::Alias));
         }
-        let (right, typos) = nearest(written, &self.protections)?;
+        let Some((right, typos)) = nearest(written, &self.protections) else {
+            let is_listener =
+                |word: &str| used_listeners(config).any(|(name, _)| name.eq_ignore_ascii_case(word));
+            let right = behind_unread_prefix(written, is_listener)
+                .filter(|it| self.protections.iter().any(|own| own == it));
+            return right.map(|right| (right.to_owned(), Difference::Alias));
+        };
         // Nodes share files, and the names of their listeners can be as close as INTERNAL and EXTERNAL, or SSL1 and
         // SSL2.
         let letters = |name: &str| fold(name).replace(char::is_numeric, "");

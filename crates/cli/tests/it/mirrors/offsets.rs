@@ -225,3 +225,29 @@ fn share_group_that_moves_first_keeps_its_dead_letters_and_stop_names_its_missin
     until_eq(1, || prints(to, "consume dlq.t --until-end").lines().count());
     terminate(member);
 }
+
+#[test]
+fn share_group_that_starts_before_a_sync_begins_at_its_offset_in_the_source() {
+    let (source, site) = (broker(), Site::start());
+    let (from, to) = (&source.bootstrap_servers(), &site.at);
+    mirrored(from, &site, (5, 0));
+    block_on(admin(from).alter_share_offsets("workers", &[(TopicPartition::new("t", 0), Offset(3))].into()))
+        .unwrap();
+    assert_eq!(json(to, "consume t --share --group workers -n 1")["offset"], 3);
+    // A group that the source does not have follows its own config.
+    prints(to, "configs set group new share.auto.offset.reset=earliest");
+    assert_eq!(json(to, "consume t --share --group new -n 1")["offset"], 0);
+}
+
+#[test]
+fn planned_stop_names_a_pause_that_the_destination_lacks() {
+    let (source, site) = (broker(), Site::start());
+    mirrored(&source.bootstrap_servers(), &site, (1, 0));
+    prints(&source.bootstrap_servers(), "groups pause g t");
+    remarks(
+        &site.at,
+        "mirrors stop m --yes",
+        0,
+        "group g lacks configs that it has in the source: paused.partitions=t",
+    );
+}

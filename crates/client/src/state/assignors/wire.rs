@@ -80,6 +80,12 @@ pub fn decode_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, DecodeErro
         .collect())
 }
 
+/// Returns whether an assignment can be read, and has user data.
+pub fn has_user_data(bytes: Bytes) -> bool {
+    read_versioned::<ConsumerProtocolAssignment>(bytes)
+        .is_ok_and(|it| it.user_data.is_some_and(|it| !it.is_empty()))
+}
+
 fn versioned(message: &impl Message) -> Result<Bytes, EncodeError> {
     let mut bytes = BytesMut::new();
     bytes.put_i16(SUBSCRIPTION_VERSION);

@@ -49,6 +49,7 @@ mod outcome;
 mod report;
 mod samples;
 mod session;
+mod unowned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -77,6 +78,7 @@ pub const TESTS: &[Named] = &[
         "security_changes_are_logged_and_expired_tokens_are_swept",
         audit::changes_are_logged_and_expired_tokens_are_swept,
     ),
+    ("unowned_partitions_across_a_restart", unowned::compare),
     ("mutations_cover_every_field", mutations::cover_every_field),
     ("only_repeated_entries_and_fields_beside_errors_are_tolerated", outcome::tolerances_are_narrow),
 ];

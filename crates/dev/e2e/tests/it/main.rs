@@ -38,6 +38,7 @@ mod operations;
 mod packages;
 mod pauses;
 mod queues;
+mod raw_group;
 mod readme;
 mod registry_clients;
 mod remote_replication;

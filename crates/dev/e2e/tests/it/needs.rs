@@ -104,6 +104,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("pauses::live_*", Time),
     ("pauses::streams_*", Frameworks),
     ("pauses::*_apache", ApacheKafka),
+    ("pauses::*_0_5", EarlierRelease),
+    ("transactions::departure_*", Time),
     ("group_migration::*", ApacheKafka),
     ("group_migration::*", Frameworks),
     ("group_migration::mixed_cluster", Root),

@@ -7,11 +7,13 @@
 //! - `live_*`: the coordinator or the command is killed in each step of `reset --live`.
 //! - `streams_*`: Kafka Streams cannot be paused, with either protocol.
 //! - `takeover_by_apache`: Apache Kafka starts on the directory of paused groups.
+//! - `marks_*`, `pause_of_0_5`: the records of a pause pass to other releases, and back.
 
 mod clients;
 mod gate;
 mod group;
 mod live;
+mod marks;
 mod unsupported;
 
 use anyhow::Result;
@@ -65,6 +67,10 @@ pub const TESTS: &[Named] = &[
     ("streams_classic", || unsupported::streams(&["group.protocol=classic", "heartbeat.interval.ms=300"])),
     ("streams_group", || unsupported::streams(&[])),
     ("takeover_by_apache", unsupported::takeover_by_apache),
+    ("marks_with_apache", || marks::with_apache(Implementation::Apache, "4.4")),
+    ("marks_with_oldest_apache", || marks::with_apache(Implementation::Older("4.0"), "4.0")),
+    ("marks_with_0_5", marks::with_0_5),
+    ("pause_of_0_5", marks::pause_of_0_5_holds),
 ];
 
 /// Returns the lines of server.properties. No member's session ends while a broker restarts.

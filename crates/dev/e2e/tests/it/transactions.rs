@@ -10,6 +10,7 @@
 //! - `chain_under_kills`: a chain of one stage per client, with a quarter of the transactions aborted. Each stage has
 //!   its transaction coordinator, its group coordinator, a partition leader and its worker killed during a transaction.
 //!   Its output must be its input, once and in order.
+//! - `departure_*`: a producer goes on committing offsets after their coordinator is killed or stopped.
 //! - `takeover_*`: a directory passes to the other implementation and back with transactions open, which then commit,
 //!   abort, are fenced or time out. None times out while Apache Kafka starts after a kill, because it can then skip the
 //!   markers.
@@ -26,6 +27,7 @@
 //! killed leader may have replicated.
 
 mod chain;
+mod departure;
 pub mod endings;
 pub mod feeder;
 pub mod frameworks;
@@ -53,6 +55,8 @@ pub const TESTS: &[Named] = &[
     ("librdkafka", || single_node(Implementation::under_test(), Library::Librdkafka)),
     ("ottla_client_on_apache", || single_node(Implementation::Apache, Library::Ottla)),
     ("chain_under_kills", chain::run),
+    ("departure_librdkafka", || departure::run(Library::Librdkafka)),
+    ("departure_java", || departure::run(Library::Java)),
     ("takeover_after_clean_stop", || {
         migration::takeover(Implementation::Apache, Implementation::under_test(), End::Stop)
     }),

@@ -30,6 +30,7 @@ mod authorizer;
 mod broker {
     mod auto_topics;
     mod coordinator_runtime;
+    mod departures;
     mod fetch_session;
     mod lag {
         mod cache;

@@ -45,16 +45,9 @@ pub enum Allowance {
     ShorterReplica,
 }
 
-/// A defect that has not been fixed yet. Each is recognised by its symptom together with its cause.
+/// A defect that has not been fixed yet. Each is recognised by its symptom together with its cause. There is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum KnownFault {
-    /// After a move of the coordinator, a commit for a partition without an owner succeeds and is not stored.
-    CommitIsDropped,
-    /// A dead letter lacks its original record after a read has failed for a cause that passes.
-    DeadLetterLacksRecord,
-    /// The balancer takes an earlier instance's throttle entries for another tool's, and mixes them with its own.
-    ThrottleEntriesRemain,
-}
+pub enum KnownFault {}
 
 const LABEL: &str = "known fault ";
 

@@ -47,6 +47,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "notices",
             "ticks",
             "lost_leaders",
+            "departures",
             "context",
             "internal_topics",
             "schemas",

@@ -18,6 +18,16 @@ const STRIMZI_HANDLER: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthVali
 const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 const GROUPS_PREFIX: &str = "sasl.oauthbearer.groups.prefix";
 
+/// The configs without which a listener would accept more tokens, or ignore the denials of their groups.
+const PROTECTIONS: [&str; 6] = [
+    GROUPS_CLAIM,
+    GROUPS_PREFIX,
+    "connections.max.reauth.ms",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    JWKS_URL,
+];
+
 /// The supported values of `sasl.server.callback.handler.class`.
 pub const HANDLERS: [&str; 3] = [
     SIGNED_HANDLER,
@@ -64,6 +74,15 @@ impl Verifier {
     /// Reads the settings and loads the keys. As in Kafka, only the handler class selects signed tokens.
     pub fn new(configs: &Configs<'_>, jaas: &Jaas, handler: Option<&str>) -> Result<Self, ConfigError> {
         let module = jaas.oauth_module()?;
+        for (option, value) in module.options.iter() {
+            let meant = PROTECTIONS.iter().find(|name| option.to_lowercase().ends_with(**name));
+            if let Some(name) = meant.filter(|name| configs.text(name).as_deref() != Some(value.expose())) {
+                return Err(ConfigError::new(
+                    *name,
+                    "has no effect as an option of the JAAS entry; set it as a config of the node",
+                ));
+            }
+        }
         if handler == Some(SIGNED_HANDLER) {
             for option in STRIMZI_CHECKS.into_iter().filter(|it| StrimziOptions::is_set(configs, module, it))
             {

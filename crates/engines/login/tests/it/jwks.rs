@@ -244,6 +244,15 @@ fn groups_claim_needs_signed_tokens_and_a_name_that_can_match() {
     }
 }
 
+#[test]
+fn protection_in_the_jaas_entry_stops_the_start_unless_the_node_has_it_too() {
+    let provider = Provider::http(&[(200, &Key::new("a").jwks())]);
+    let claim = "sasl.oauthbearer.groups.claim.name";
+    let entry = format!("oauthbearer.sasl.jaas.config={OAUTH} {claim}=\"groups\";");
+    assert_error(validating_listener(&provider.url, &entry), "has no effect as an option of the JAAS entry");
+    validating_listener(&provider.url, &format!("{entry}\n{claim}=groups")).unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn unknown_key_gets_a_verdict_while_the_provider_hangs() {
     let provider = Provider::http(&[(200, &Key::new("old").jwks())]);

@@ -11,10 +11,11 @@ mod withholding;
 pub(crate) use join::{Join, describe_protocols, join_response};
 pub(crate) use sync::sync_failure;
 
-pub(crate) use group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
+pub(crate) use group::{Assignment, CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::pauses::Pauses;
+use ottla_metadata::features::MetadataVersion;
 use ottla_model::Now;
 
 use crate::group::config::CoordinatorConfig;
@@ -28,6 +29,7 @@ pub(crate) struct Step<'a> {
     pub now: Now,
     pub config: &'a CoordinatorConfig,
     pub image: &'a MetadataImage,
+    pub level: MetadataVersion,
     /// The group's pauses that have not ended.
     pub pauses: &'a Pauses,
     pub timers: &'a mut Timers,

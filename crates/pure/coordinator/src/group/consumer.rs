@@ -16,6 +16,7 @@ mod heartbeat;
 mod member;
 mod membership;
 mod outcome;
+mod pauses;
 mod reconcile;
 mod regexes;
 mod resolved_regexes;

@@ -11,6 +11,7 @@ mod modern;
 #[cfg(test)]
 pub(super) mod random_walk;
 mod releases;
+mod resets;
 mod share;
 mod streams;
 mod summary;
@@ -282,7 +283,10 @@ impl GroupCoordinator {
         entry.refresh_pauses(cluster, group_id, now);
         let Some(Body::Classic(group)) = &mut entry.body else { return None };
         let (image, pauses, was_synced) = (&*cluster.image, &entry.pause.pauses, group.is_synced());
-        let result = act(group, &mut Step { now, config, image, pauses, timers, outbox });
+        let result = act(
+            group,
+            &mut Step { now, config, image, level: cluster.metadata_version, pauses, timers, outbox },
+        );
         if group.is_synced() && !was_synced {
             entry.release_paused(image);
         }
@@ -368,7 +372,7 @@ impl GroupCoordinator {
             if is_new {
                 // The group is first written without members, as generation 0.
                 let effect = Effect::GroupCreated { group: group.id.clone(), ticket };
-                step.append(vec![records::new_group(group)], effect, None);
+                step.append(vec![records::new_group(group, step.level)], effect, None);
             }
             group.join(step, join);
         });
@@ -459,9 +463,9 @@ impl GroupCoordinator {
             }
             Effect::Remove(id, removals) => self.tombstones_decided(now, id, removals, Ok(())),
             Effect::Modern(group) => self.batch_committed(now, group),
-            Effect::Assignment { group, generation, assignments } => {
+            Effect::Assignment { group, generation, assignment } => {
                 let is_stored = self.with_classic(now, &group, |group, step| {
-                    group.assignment_stored(step, generation, assignments)
+                    group.assignment_stored(step, generation, assignment)
                 });
                 if is_stored == Some(true) {
                     self.classic_assigned(&group);
@@ -607,7 +611,15 @@ impl GroupCoordinator {
         }
         let (Self { groups, config, cluster, timers, outbox, .. }, pauses) =
             (&mut *self, &Default::default());
-        let mut step = Step { now, config, image: &cluster.image, pauses, timers, outbox };
+        let mut step = Step {
+            now,
+            config,
+            image: &cluster.image,
+            level: cluster.metadata_version,
+            pauses,
+            timers,
+            outbox,
+        };
         for group in groups.values_mut().filter_map(Group::classic_mut) {
             group.fail_all(&mut step, error);
         }

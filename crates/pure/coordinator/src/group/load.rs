@@ -42,13 +42,14 @@ impl GroupCoordinator {
                     group.offsets.remove(&topic, partition);
                 }
             }
-            Decoded::Group { group, value: Some(value) } => {
+            Decoded::Group { group, value: Some(value), is_reduced } => {
                 let mut classic = ClassicGroup::from_record(group.clone(), value);
+                classic.is_reduced = is_reduced;
                 // No generation has followed a downgrade if this is the group's last record.
                 classic.needs_rebalance = just_deleted.as_ref() == Some(&group);
                 self.groups.entry(group).or_default().body = Some(Body::Classic(Box::new(classic)));
             }
-            Decoded::Group { group, value: None } => {
+            Decoded::Group { group, value: None, .. } => {
                 if self.groups.get(&group).is_some_and(|group| group.classic().is_some()) {
                     self.replace_body(&group, None);
                 }
@@ -115,7 +116,6 @@ impl GroupCoordinator {
         self.schedule_expiry(now);
         let group_ids: BTreeSet<Str> = self.groups.keys().cloned().collect();
         for group_id in group_ids {
-            self.release_unowned(&group_id);
             self.with_classic(now, &group_id, |group, step| group.loaded(step));
             self.start_timers(now, &group_id);
         }

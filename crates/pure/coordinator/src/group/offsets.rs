@@ -23,6 +23,8 @@ pub(crate) struct OffsetAndMetadata {
     pub topic_id: Uuid,
     /// The log offset of the commit record. It orders a transactional commit relative to other commits.
     pub record_offset: Offset,
+    /// Whether it was committed from outside the group during a pause. Only the partition's owner can replace it.
+    pub is_reset: bool,
 }
 
 impl OffsetAndMetadata {
@@ -37,9 +39,15 @@ impl OffsetAndMetadata {
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     topics: BTreeMap<Str, BTreeMap<i32, OffsetAndMetadata>>,
+    /// The number of offsets with the mark of a reset.
+    resets: usize,
 }
 
 impl Offsets {
+    pub fn has_resets(&self) -> bool {
+        self.resets > 0
+    }
+
     pub fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
@@ -59,20 +67,21 @@ impl Offsets {
 
     /// Stores a commit. One that repeats the current offset is no progress.
     pub fn put(&mut self, topic: Str, partition: i32, mut value: OffsetAndMetadata) {
+        self.resets += usize::from(value.is_reset);
         match self.topics.entry(topic).or_default().entry(partition) {
             Entry::Vacant(entry) => _ = entry.insert(value),
             Entry::Occupied(mut entry) => {
                 if entry.get().offset == value.offset && entry.get().is_of(value.topic_id) {
                     value.progress_timestamp = entry.get().progress_timestamp;
                 }
-                entry.insert(value);
+                self.resets -= usize::from(entry.insert(value).is_reset);
             }
         }
     }
 
     pub fn remove(&mut self, topic: &str, partition: i32) {
         if let Some(partitions) = self.topics.get_mut(topic) {
-            partitions.remove(&partition);
+            self.resets -= usize::from(partitions.remove(&partition).is_some_and(|it| it.is_reset));
             if partitions.is_empty() {
                 self.topics.remove(topic);
             }

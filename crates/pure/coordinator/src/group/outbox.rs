@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
 use ottla_model::{ErrorCode, Monotonic, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 
-use crate::group::classic::MemberState;
+use crate::group::classic::{Assignment, MemberState};
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::request::{Actions, Response};
 use crate::machine::{Append, AppendId, Record, Ticket, TransactionalProducer};
@@ -34,7 +33,7 @@ pub(crate) enum Effect {
     Assignment {
         group: Str,
         generation: i32,
-        assignments: BTreeMap<Str, Bytes>,
+        assignment: Assignment,
     },
     /// A static member was replaced without a rebalance. `old` is the state to restore if the append fails.
     StaticReplaced(Box<StaticReplaced>),

@@ -1,8 +1,7 @@
 //! The pauses of one group, and the partitions that they have taken from its members.
 //!
-//! A paused partition is *released* once no member owns it. From then until it is assigned again, only a commit from
-//! outside the group can move its offset. None of this is stored: a new coordinator treats every subscribed partition
-//! without an owner as released, because the pause may have ended after a reset.
+//! A paused partition is *released* once no member owns it. While it is both, a commit from outside the group can reset
+//! its offset. A new coordinator derives the released partitions from the pauses and the assignment.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +23,6 @@ pub(crate) struct PauseState {
     /// The config version at which they were read, and when the first of them ends.
     valid: Option<(u64, Millis)>,
     pub released: BTreeSet<NamedPartition>,
-    /// Those of them that have been reset. They stay released even if a classic leader leaves them unassigned.
-    pub reset: BTreeSet<NamedPartition>,
 }
 
 impl PauseState {
@@ -51,7 +48,6 @@ impl PauseState {
     /// Ends the release of the partitions for which `keep` returns false.
     pub fn retain(&mut self, keep: impl Fn(&Self, &NamedPartition) -> bool) {
         self.released = self.released.iter().filter(|partition| keep(self, partition)).cloned().collect();
-        self.reset.retain(|partition| self.released.contains(partition));
     }
 
     pub fn is_unused(&self) -> bool {

@@ -27,10 +27,11 @@
 //! topics. The member states in type 22 are 1 (stable), 2 (unrevoked tasks) and 3 (unreleased tasks). A streams group's
 //! task offsets, endpoint epoch and shutdown request are not stored.
 //!
+//! Only a pause adds anything to Apache Kafka's records: the tagged field 10000, with the value true, in version 4 of a
+//! value. It marks an offset as *reset*, and the assignment of a classic group as *reduced*.
+//!
 //! A transactional offset commit is a transactional batch of its producer. Other batches have base sequence 0, although
 //! they have no producer id.
-
-use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_metadata::features::MetadataVersion;
@@ -41,7 +42,7 @@ use ottla_protocol::records::group::{
 };
 use ottla_protocol::{DecodeError, Decoder, Encoder, Message, Str};
 
-use crate::group::classic::ClassicGroup;
+use crate::group::classic::{Assignment, ClassicGroup};
 use crate::group::group_type::GroupType;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::machine::{DecodeRecordError, Record};
@@ -53,8 +54,11 @@ const GROUP_METADATA: i16 = 2;
 /// The only version with an expiry timestamp. Used if an old client sets a retention time.
 const OFFSET_COMMIT_WITH_EXPIRY_VERSION: i16 = 1;
 const OFFSET_COMMIT_UNTAGGED_VERSION: i16 = 3;
-const OFFSET_COMMIT_VERSION: i16 = 4;
 const GROUP_METADATA_VERSION: i16 = 3;
+/// The version of offsets and of classic groups that has tagged fields (KIP-915).
+const TAGGED_VERSION: i16 = 4;
+/// The last tagged field of a reset offset or a reduced assignment: tag 10000, one byte, true.
+const MARK: &[u8] = &[0x90, 0x4e, 1, 1];
 /// The only version of the records of modern groups. They grow by tagged fields.
 const MODERN_VERSION: i16 = 0;
 
@@ -90,18 +94,20 @@ pub(crate) fn offset_commit(
             buffer.put_i64(value.commit_timestamp.0);
         }
         None => {
-            buffer.put_i16(OFFSET_COMMIT_VERSION);
+            buffer.put_i16(TAGGED_VERSION);
             buffer.put_i64(value.offset);
             buffer.put_i32(value.leader_epoch);
             put_uvarint(&mut buffer, value.metadata.len() as u32 + 1);
             buffer.put_slice(value.metadata.as_bytes());
             buffer.put_i64(value.commit_timestamp.0);
-            if value.topic_id.is_zero() {
-                buffer.put_u8(0);
-            } else {
-                // One tagged field: tag 0, 16 bytes.
-                buffer.put_slice(&[1, 0, 16]);
+            buffer.put_u8(u8::from(!value.topic_id.is_zero()) + u8::from(value.is_reset));
+            if !value.topic_id.is_zero() {
+                // Tag 0, 16 bytes.
+                buffer.put_slice(&[0, 16]);
                 buffer.put_slice(&value.topic_id.0);
+            }
+            if value.is_reset {
+                buffer.put_slice(MARK);
             }
         }
     }
@@ -137,16 +143,20 @@ fn put_uvarint(buffer: &mut BytesMut, mut value: u32) {
 }
 
 /// Returns the first record of a new group, which has no members.
-pub(crate) fn new_group(group: &ClassicGroup) -> Record {
-    group_metadata(group, None)
+pub(crate) fn new_group(group: &ClassicGroup, level: MetadataVersion) -> Record {
+    group_metadata(group, None, level)
 }
 
-/// Returns the group's metadata record. If given, `assignments` replaces the members' current assignments.
-pub(crate) fn group_metadata(group: &ClassicGroup, assignments: Option<&BTreeMap<Str, Bytes>>) -> Record {
+/// Returns the group's metadata record. If given, `next` replaces the current assignment.
+pub(crate) fn group_metadata(
+    group: &ClassicGroup,
+    next: Option<&Assignment>,
+    level: MetadataVersion,
+) -> Record {
     let members = group.members.iter().map(|(member_id, member)| {
-        let assignment = match assignments {
+        let assignment = match next {
             None => member.state.assignment.clone(),
-            Some(assignments) => assignments.get(member_id).cloned().unwrap_or_default(),
+            Some(next) => next.members.get(member_id).cloned().unwrap_or_default(),
         };
         MemberMetadata {
             member_id: member_id.clone(),
@@ -167,10 +177,15 @@ pub(crate) fn group_metadata(group: &ClassicGroup, assignments: Option<&BTreeMap
         current_state_timestamp: group.state_since.unwrap_or(Millis::NONE).0,
         members: members.collect(),
     };
-    Record {
-        key: group_key(&group.id),
-        value: Some(framed(GROUP_METADATA_VERSION, &value, GROUP_METADATA_VERSION)),
-    }
+    let is_reduced = next.map_or(group.is_reduced, |next| next.is_reduced);
+    let value = if is_reduced && level.supports_tagged_offsets() {
+        let unmarked = framed(TAGGED_VERSION, &value, TAGGED_VERSION);
+        // The last byte is the number of tagged fields.
+        [&unmarked[..unmarked.len() - 1], &[1], MARK].concat().into()
+    } else {
+        framed(GROUP_METADATA_VERSION, &value, GROUP_METADATA_VERSION)
+    };
+    Record { key: group_key(&group.id), value: Some(value) }
 }
 
 pub(crate) fn group_tombstone(group: &Str) -> Record {
@@ -210,6 +225,7 @@ pub(crate) enum Decoded {
     Group {
         group: Str,
         value: Option<GroupMetadataValue>,
+        is_reduced: bool,
     },
     /// The strings of `key` and `value` are slices of the record.
     Modern {
@@ -233,10 +249,7 @@ pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Decoded, Deco
     match record_type {
         LEGACY_OFFSET_COMMIT | OFFSET_COMMIT => {
             let key: OffsetCommitKey = decode_versioned(key, Some(0)).map_err(body)?;
-            let value = match value {
-                None => None,
-                Some(value) => Some(decode_versioned::<OffsetCommitValue>(value, None).map_err(body)?),
-            };
+            let value = value.map(decode_marked::<OffsetCommitValue>).transpose().map_err(body)?;
             Ok(Decoded::Offset {
                 group: key.group.detached(),
                 topic: key.topic.detached(),
@@ -246,11 +259,9 @@ pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Decoded, Deco
         }
         GROUP_METADATA => {
             let key: GroupMetadataKey = decode_versioned(key, Some(0)).map_err(body)?;
-            let value = match value {
-                None => None,
-                Some(value) => Some(decode_versioned::<GroupMetadataValue>(value, None).map_err(body)?),
-            };
-            Ok(Decoded::Group { group: key.group.detached(), value })
+            let (value, mark) =
+                value.map(decode_marked::<GroupMetadataValue>).transpose().map_err(body)?.unzip();
+            Ok(Decoded::Group { group: key.group.detached(), value, is_reduced: mark == Some(true) })
         }
         _ => match GroupType::of_record(record_type) {
             None => Ok(Decoded::Unknown { record_type }),
@@ -278,7 +289,18 @@ fn decode_versioned<T: Message>(bytes: &Bytes, version: Option<i16>) -> Result<T
     T::decode(&mut decoder, version.unwrap_or(prefix))
 }
 
-fn offset_from_record(value: OffsetCommitValue) -> OffsetAndMetadata {
+/// Decodes a value, and returns whether it has the [`MARK`], which Apache Kafka's schema skips.
+fn decode_marked<T: Message>(bytes: &Bytes) -> Result<(T, bool), DecodeError> {
+    let value = decode_versioned(bytes, None)?;
+    let version = bytes.first_chunk().map_or(0, |it| i16::from_be_bytes(*it));
+    // A known field may end with the same bytes.
+    let is_marked = version == TAGGED_VERSION
+        && bytes.ends_with(MARK)
+        && framed(version, &value, version).len() + MARK.len() == bytes.len();
+    Ok((value, is_marked))
+}
+
+fn offset_from_record((value, is_reset): (OffsetCommitValue, bool)) -> OffsetAndMetadata {
     OffsetAndMetadata {
         offset: value.offset,
         leader_epoch: value.leader_epoch,
@@ -288,6 +310,7 @@ fn offset_from_record(value: OffsetCommitValue) -> OffsetAndMetadata {
         expire_timestamp: (value.expire_timestamp != -1).then_some(Millis(value.expire_timestamp)),
         topic_id: value.topic_id,
         record_offset: Offset::NONE,
+        is_reset,
     }
 }
 
@@ -332,11 +355,15 @@ mod tests {
                     Decoded::Offset { group, topic, partition, value: None } => {
                         offset_tombstone(&group, &topic, partition)
                     }
-                    Decoded::Group { group, value: Some(value) } => {
+                    Decoded::Group { group, value: Some(value), .. } => {
                         groups += 1;
-                        group_metadata(&ClassicGroup::from_record(group, value), None)
+                        group_metadata(
+                            &ClassicGroup::from_record(group, value),
+                            None,
+                            MetadataVersion::LATEST,
+                        )
                     }
-                    Decoded::Group { group, value: None } => group_tombstone(&group),
+                    Decoded::Group { group, value: None, .. } => group_tombstone(&group),
                     Decoded::Modern { key, value, .. } => modern(&key, value.as_ref()),
                     Decoded::UnknownVersion(version) => panic!("unknown version {version}"),
                     Decoded::Unknown { record_type } => panic!("unknown record type {record_type}"),
@@ -358,6 +385,7 @@ mod tests {
             expire_timestamp: None,
             topic_id: ottla_model::Uuid::ZERO,
             record_offset: Offset::NONE,
+            is_reset: false,
         };
         for (expire_timestamp, level, version) in [(None, 9, 4), (None, 8, 3), (Some(Millis(5)), 9, 1)] {
             value.expire_timestamp = expire_timestamp;
@@ -373,6 +401,21 @@ mod tests {
             assert_eq!(record.value, Some(framed(version, &schema, version)));
             let key = OffsetCommitKey { group: "group".into(), topic: "topic".into(), partition: 3 };
             assert_eq!(record.key, framed(1, &key, 0));
+        }
+    }
+
+    #[test]
+    fn mark_is_read_back_and_no_topic_id_passes_for_it() {
+        let mut like_the_mark = ottla_model::Uuid::ZERO;
+        like_the_mark.0[12..].copy_from_slice(MARK);
+        for topic_id in [ottla_model::Uuid::ZERO, like_the_mark] {
+            for is_reset in [false, true] {
+                let value =
+                    offset_from_record((OffsetCommitValue { topic_id, ..Default::default() }, is_reset));
+                let record = offset_commit("group", "topic", 3, &value, MetadataVersion::LATEST);
+                let decoded = decode(&record.key, record.value.as_ref()).unwrap();
+                assert!(matches!(decoded, Decoded::Offset { value: Some(read), .. } if read == value));
+            }
         }
     }
 

@@ -151,10 +151,13 @@ impl SharePartition {
         let heads = Vec::from_iter(heads.take(limit).map(one));
         self.admit(now, &read, config);
         let acquired = self.lock(now, request, &read, &heads, config);
-        if let Some((keys, last)) = self.keys.as_mut().zip(heads.last()) {
+        let Some(last) = heads.last() else { return acquired };
+        let left_out =
+            self.deliverable(last.end).next().map(|(offset, _)| offset).filter(|_| heads.len() < limit);
+        if let Some(keys) = &mut self.keys {
             let round_end =
                 if keys.passed_over.contains(&heads[0].start) { keys.passed_over.end } else { keys.end };
-            keys.passed_over = if heads.len() < limit { last.end..round_end } else { Range::default() };
+            keys.passed_over = left_out.map_or_else(Range::default, |first| first..round_end);
         }
         acquired
     }

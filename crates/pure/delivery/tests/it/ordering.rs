@@ -60,6 +60,14 @@ fn failing_key_does_not_occupy_every_response_of_a_single_member() {
 }
 
 #[test]
+fn key_with_a_backlog_does_not_delay_a_distant_one() {
+    let mut leader = leader(&format!("{}b", "a".repeat(400)));
+    assert_eq!(leader.fetch("m", 500), [(0, 0, 1)]);
+    leader.acknowledge("m", 0, 0, &[ACCEPT]);
+    assert_eq!([(); 2].map(|()| leader.fetch("m", 500)), [[(400, 400, 1)], [(1, 1, 1)]]);
+}
+
+#[test]
 fn full_index_stops_the_walk_inside_a_batch() {
     let mut leader = leader("aaaaab");
     leader.config.spans_max = 10;

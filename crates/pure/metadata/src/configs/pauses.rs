@@ -16,6 +16,32 @@ pub const NAME: &str = group_key!("paused.partitions").name();
 pub const ALL: &str = "*";
 const ENTRIES_MAX: usize = 10_000;
 
+/// Whether the members of a classic group accept an assignment from which partitions have been removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AssignorSupport {
+    Tested,
+    /// Nothing in its assignments contradicts a removal.
+    Untested,
+    /// Its members compare their partitions with each other or with their user data, and fail if they differ.
+    Unsupported,
+}
+
+impl AssignorSupport {
+    /// The assignor of Kafka Streams.
+    pub const STREAMS: &str = "stream";
+
+    /// Judges an assignor by its name, and by whether any of its assignments has user data.
+    pub fn of(assignor: &str, has_user_data: bool) -> Self {
+        match assignor {
+            "range" | "roundrobin" | "sticky" | "cooperative-sticky" | "rack-affinity"
+            | "RoundRobinAssigner" => Self::Tested,
+            Self::STREAMS | "copartition" => Self::Unsupported,
+            _ if has_user_data => Self::Unsupported,
+            _ => Self::Untested,
+        }
+    }
+}
+
 /// One entry: `*`, `TOPIC` or `TOPIC:PARTITION`, with an optional `@END`. Each has only one spelling.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pause {

@@ -72,6 +72,7 @@ pub struct Encoder {
     /// Inside a tagged field, whose size is only known afterwards: everything is copied.
     copying: bool,
     buffer_bytes_max: usize,
+    string_bytes_max: usize,
     copied_bytes_max: usize,
 }
 
@@ -95,6 +96,7 @@ impl Encoder {
             flexible: false,
             copying: false,
             buffer_bytes_max: usize::MAX,
+            string_bytes_max: usize::MAX,
             copied_bytes_max: COPIED_BYTES_MAX,
         }
     }
@@ -103,6 +105,11 @@ impl Encoder {
     /// [`EncodeErrorKind::TooLong`] after the first array element that exceeds the limit.
     pub fn limit_buffer(&mut self, bytes_max: usize) {
         self.buffer_bytes_max = bytes_max;
+    }
+
+    /// Limits compact strings to the length of the old form, as every broker's decoder does.
+    pub(crate) fn limit_strings(&mut self) {
+        self.string_bytes_max = i16::MAX as usize;
     }
 
     #[inline]
@@ -261,7 +268,9 @@ impl Encoder {
     #[inline]
     #[doc(hidden)]
     pub fn string(&mut self, text: &[u8]) -> Result<(), EncodeError> {
-        if self.flexible {
+        if text.len() > self.string_bytes_max {
+            return Err(EncodeError::new(EncodeErrorKind::TooLong));
+        } else if self.flexible {
             self.put_len(text.len())?;
         } else {
             let len = i16::try_from(text.len()).map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;

@@ -31,6 +31,8 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a stopping broker waits for a response that may never arrive.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The default interval of heartbeats, which is the most that a broker of Apache Kafka stays after its handover.
+const LINGER: Duration = Duration::from_secs(2);
 
 /// The data that the broker sends when it registers.
 #[derive(Clone, Debug)]
@@ -89,6 +91,7 @@ pub struct BrokerLifecycle {
     heartbeat_timeout: Duration,
     /// Whether a heartbeat has timed out since the last response.
     has_lost_controller: Arc<AtomicBool>,
+    has_lingered: Arc<AtomicBool>,
     intent: Arc<watch::Sender<Intent>>,
     /// Held while a heartbeat is in flight.
     turn: Arc<Mutex<watch::Receiver<Intent>>>,
@@ -123,6 +126,7 @@ impl BrokerLifecycle {
             session,
             heartbeat_timeout: Duration::from_millis(heartbeat_timeout_ms.max(1) as u64),
             has_lost_controller: Arc::default(),
+            has_lingered: Arc::default(),
             intent: Arc::new(intent),
             turn: Arc::new(Mutex::new(intents)),
         }
@@ -349,6 +353,23 @@ impl BrokerLifecycle {
         }
     }
 
+    /// Delays the heartbeat that fences this broker after its handover, if librdkafka has it as a cached coordinator.
+    /// Meanwhile that gets NOT_COORDINATOR; see [`crate::broker::departures`].
+    async fn linger(&self) {
+        let has_successor = || {
+            let is_successor = |it: &Arc<BrokerRegistration>| {
+                it.id != self.node_id && !it.fenced && !it.in_controlled_shutdown
+            };
+            self.metadata.peek().cluster.brokers().any(is_successor)
+        };
+        if !self.has_lingered.swap(true, Ordering::Relaxed)
+            && self.session.as_coordinator.is_recent()
+            && has_successor()
+        {
+            tokio::time::sleep(LINGER.min(self.heartbeat_timeout)).await;
+        }
+    }
+
     /// Sends a heartbeat and returns the response.
     ///
     /// Heartbeats are sent one at a time, because a delayed request to unfence would reactivate a broker that has
@@ -381,6 +402,9 @@ impl BrokerLifecycle {
                     self.session.record_heartbeat(sent, &response);
                     if self.has_lost_controller.swap(false, Ordering::Relaxed) {
                         tracing::info!("a controller responds to heartbeats again");
+                    }
+                    if intent == Intent::ShutDown && !response.should_shut_down && response.error_code == 0 {
+                        self.linger().await;
                     }
                     return Ok(response);
                 }

@@ -441,7 +441,11 @@ impl Link {
         Problem::of(format_args!("a request to the source at {} failed: {}", self.address, error.to_string()))
     }
 
-    async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Problem> {
+    pub fn has_share_groups(&self) -> bool {
+        self.client.version_of(ApiKey::DescribeShareGroupOffsets).is_some()
+    }
+
+    pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Problem> {
         self.client.call(request).await.map_err(|error| self.broken(error))
     }
 

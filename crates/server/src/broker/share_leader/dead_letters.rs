@@ -2,8 +2,9 @@
 //! format.
 //!
 //! A failure that can pass is retried for as long as the share-partition is loaded, so a dead letter may be written
-//! twice but is not lost. If the topic is misconfigured, the records are archived without dead letters. If it rejects a
-//! batch, the letters are written one by one, so that only the rejected one loses its original, or else is given up.
+//! twice but is not lost. That includes a topic that is missing or lacks its flag. Only with a name that can never work
+//! are the records archived without dead letters. If the topic rejects a batch, the letters are written one by one, so
+//! that only the rejected one loses its original, or else is given up.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -13,10 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_auth::acl::{Operation, PermissionType, ResourceType, WILDCARD};
-use ottla_commit_log::{ReadError, ReadLimit};
+use ottla_commit_log::{ReadError, ReadLimit, StorageError};
 use ottla_delivery::{Cause, DeadLetters};
-use ottla_metadata::configs::TopicKey;
-use ottla_metadata::{MetadataImage, broker_key, topic_key};
+use ottla_metadata::configs::{Layers, TopicKey};
+
+use ottla_metadata::{MetadataImage, broker_key, invalid_topic_name, topic_key};
 use ottla_model::{Backoff, ErrorCode, Offset, Uuid};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter};
@@ -88,23 +90,40 @@ pub fn takes_dead_letters(broker: &BrokerContext, topic: Uuid) -> bool {
     own.is_some_and(|own| broker.layers_of(&image).of_topic(&own).get(TOPIC_ENABLE))
 }
 
+/// Returns why no topic with this name can take dead letters.
+pub fn flaw_of_dead_letter_topic(layers: &Layers, topic: &str) -> Option<String> {
+    let prefix = layers.get(broker_key!("errors.deadletterqueue.topic.name.prefix"));
+    if topic.starts_with("__") {
+        Some("DLQ topic name must not start with '__'".into())
+    } else if !topic.starts_with(&prefix) {
+        Some(format!(
+            "the name must start with {prefix:?}, the value of errors.deadletterqueue.topic.name.prefix"
+        ))
+    } else {
+        invalid_topic_name(topic)
+    }
+}
+
 /// The offset, the delivery count and the cause of one dead letter.
 type Letter = (Offset, i16, Cause);
 
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error("{0}")]
-    Misconfigured(&'static str),
-    /// An ACL or the controller keeps the letters out, until an operator changes something.
+    Misconfigured(String),
+    /// An ACL, the controller or the state of the topic keeps the letters out, until an operator changes something.
     #[error("{0}")]
     Refused(String),
+    #[error("their original records cannot be read yet: {0}")]
+    Unread(ErrorCode),
     #[error("{0}")]
     Code(ErrorCode),
 }
 
 impl Failure {
     fn can_pass(&self) -> bool {
-        matches!(self, Self::Refused(_)) || matches!(self, Self::Code(error) if error.is_retriable())
+        matches!(self, Self::Refused(_) | Self::Unread(_))
+            || matches!(self, Self::Code(error) if error.is_retriable())
     }
 }
 
@@ -163,7 +182,7 @@ impl DeadLetterWriter {
             let count = if attempt == Attempt::Batch { unwritten.len() } else { 1 };
             let letters = &unwritten.make_contiguous()[..count];
             let written = match topic {
-                "" => Err(Failure::Misconfigured("the group no longer has a dead-letter topic")),
+                "" => Err(Failure::Misconfigured("the group no longer has a dead-letter topic".into())),
                 _ => self.write_batch(group, topic, source, letters, attempt).await,
             };
             let done = match written {
@@ -221,7 +240,7 @@ impl DeadLetterWriter {
         attempt: Attempt,
     ) -> Result<usize, Failure> {
         if *topic == *source.name.topic {
-            return Err(Failure::Misconfigured("the group consumes its own dead-letter topic"));
+            return Err(Failure::Misconfigured("the group consumes its own dead-letter topic".into()));
         }
         let image = Arc::clone(&self.broker.image());
         let Some((destination, rules)) = self.destination(&image, topic, source.name.partition)? else {
@@ -234,7 +253,8 @@ impl DeadLetterWriter {
             keeps_headers: attempt != Attempt::KeyAndValue,
         });
         let (batch, copied) =
-            loops::run_long_here(|| build_batch(&group.id, source, letters, originals, &rules))?;
+            loops::run_long_here(|| build_batch(&group.id, source, letters, originals, &rules))
+                .map_err(Failure::Unread)?;
         let count = batch.record_count() as usize;
         let batch = batch.build();
         // Only a listener knows the brokers' principal. A missing grant is excused, as it is between brokers.
@@ -303,19 +323,20 @@ impl DeadLetterWriter {
         source: i32,
     ) -> Result<Option<(Destination, Rules)>, Failure> {
         let (layers, own) = (self.broker.layers_of(image), image.configs.topic(topic));
-        let prefix = layers.get(broker_key!("errors.deadletterqueue.topic.name.prefix"));
-        if topic.starts_with("__") || !topic.starts_with(&prefix) {
-            return Err(Failure::Misconfigured("the name lacks errors.deadletterqueue.topic.name.prefix"));
+        if let Some(flaw) = flaw_of_dead_letter_topic(&layers, topic) {
+            return Err(Failure::Misconfigured(flaw));
         }
         let Some(known) = image.topics.by_name(topic) else {
             let is_created = layers.get(broker_key!("errors.deadletterqueue.auto.create.topics.enable"));
             let missing =
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false";
-            return is_created.then_some(None).ok_or(Failure::Misconfigured(missing));
+            return is_created.then_some(None).ok_or_else(|| Failure::Refused(missing.to_owned()));
         };
         let configs = layers.of_topic(&own);
         if !configs.get(TOPIC_ENABLE) {
-            return Err(Failure::Misconfigured("the topic's errors.deadletterqueue.group.enable is false"));
+            return Err(Failure::Refused(
+                "the topic's errors.deadletterqueue.group.enable is false".to_owned(),
+            ));
         }
         let index = source % (known.partitions.len() as i32).max(1);
         let bytes_max = configs.get(topic_key!("max.message.bytes")) as usize;
@@ -325,8 +346,12 @@ impl DeadLetterWriter {
 
     /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
     async fn create(&self, topic: &str, creation: Creation) -> Failure {
-        let configs = [(TOPIC_ENABLE.name(), "true"), ("message.timestamp.type", "CreateTime")]
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+        let configs = [
+            (TOPIC_ENABLE.name(), "true"),
+            ("message.timestamp.type", "CreateTime"),
+            ("cleanup.policy", "delete"),
+        ]
+        .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
         let topics = vec![CreatableTopic {
             name: topic.into(),
             num_partitions: -1,
@@ -439,20 +464,31 @@ struct Originals<'a> {
 impl Originals<'_> {
     /// Returns the record at `offset`, unless it has been deleted or cannot be decoded.
     ///
-    /// Errors: KAFKA_STORAGE_ERROR, and REPLICA_NOT_AVAILABLE while it is being loaded from the tier.
+    /// Errors: any that can pass, such as REPLICA_NOT_AVAILABLE while it is being loaded from the tier or repaired.
     fn record_at(&mut self, offset: Offset) -> Result<Option<Record>, ErrorCode> {
         if self.batch.as_ref().is_none_or(|(end, _)| offset >= *end) {
             let mut budget = ReadBudget::new(0, 1);
+            // A new leader's high watermark may be below a record that the previous one has delivered.
+            let is_ahead =
+                (self.source.view().high_watermark()..self.source.view().log_end_offset()).contains(&offset);
             let bytes = match self.source.read(offset, ReadLimit::HighWatermark, 1, &mut budget) {
-                Ok(_) if budget.awaits_records => return Err(ErrorCode::ReplicaNotAvailable),
-                Ok(read) => read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?,
-                Err(ReadError::Storage(error)) if error.error_code() == ErrorCode::KafkaStorageError => {
-                    return Err(ErrorCode::KafkaStorageError);
+                Ok(_) if budget.awaits_records || is_ahead => {
+                    return Err(ErrorCode::ReplicaNotAvailable);
                 }
-                Err(_) => Bytes::new(),
+                Ok(read) => read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?,
+                Err(
+                    ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Damaged { .. }),
+                ) => Bytes::new(),
+                Err(error) => return Err(error.error_code()),
             };
-            self.batch = Batch::parse(&bytes).ok().map(|batch| {
-                let is_readable = !batch.header.is_control() && batch.verify_crc().is_ok();
+            let batch = Batch::parse(&bytes).ok();
+            if batch.as_ref().is_some_and(|it| it.verify_crc().is_err()) {
+                // This records the damage, so that it is reported and repaired.
+                let _ = self.source.verify(offset, 0);
+                return Err(ErrorCode::CorruptMessage);
+            }
+            self.batch = batch.map(|batch| {
+                let is_readable = !batch.header.is_control();
                 let records =
                     is_readable.then(|| batch.records_within(DECOMPRESSED_BYTES_MAX).ok()).flatten();
                 (batch.header.next_offset(), records.map(Iterator::peekable))

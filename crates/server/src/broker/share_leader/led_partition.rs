@@ -31,6 +31,7 @@ use super::kept_pauses::{KeptPauses, ShareKey};
 use super::load;
 use super::persister::Persister;
 use super::span_budget::{SpanBudget, SpanCharge};
+use crate::broker::mirror::Mirrors;
 use crate::broker::partition::{PartitionHandle, Partitions};
 use crate::broker::partition::{Subscription, Waiter};
 
@@ -43,6 +44,7 @@ const LOAD_BACKOFF: Duration = Duration::from_millis(100);
 pub struct Services {
     pub partitions: Arc<Partitions>,
     pub persister: Persister,
+    pub mirrors: Arc<Mirrors>,
     pub dead_letters: DeadLetterWriter,
     pub spans: Arc<SpanBudget>,
     pub batches: Arc<BatchCache>,
@@ -396,7 +398,9 @@ impl LedPartition {
     async fn load(&self) -> Result<SharePartition, ErrorCode> {
         while self.group.has_sessions() {
             let handle = self.update(|_, moment| moment.handle.clone())?;
-            match load::load(&self.services.persister, &self.group, self.key, handle).await {
+            match load::load(&self.services.persister, &self.services.mirrors, &self.group, self.key, handle)
+                .await
+            {
                 Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::OffsetNotAvailable) => {
                     sleep(LOAD_BACKOFF).await
                 }

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::group::{Group, OffsetReset, PartitionKey};
 use super::persister::Persister;
+use crate::broker::mirror::Mirrors;
 use crate::broker::partition::PartitionHandle;
 
 /// How long a search by time waits for the tier's store.
@@ -23,6 +24,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Errors: those of the [`Persister`], NOT_LEADER_OR_FOLLOWER, OFFSET_NOT_AVAILABLE, KAFKA_STORAGE_ERROR.
 pub async fn load(
     persister: &Persister,
+    mirrors: &Mirrors,
     group: &Group,
     key: PartitionKey,
     handle: Arc<PartitionHandle>,
@@ -30,7 +32,10 @@ pub async fn load(
     let leader_epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
     let mut stored = persister.read(&group.id, key, leader_epoch).await?;
     if stored.start_offset < Offset::ZERO {
-        stored.start_offset = reset_offset(handle, group.config().offset_reset).await?;
+        stored.start_offset = match mirrors.share_start(&group.id, &handle).await? {
+            Some(offset) => offset,
+            None => reset_offset(handle, group.config().offset_reset).await?,
+        };
         let write = StateWrite {
             state_epoch: stored.state_epoch,
             leader_epoch,
@@ -50,7 +55,11 @@ async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Resul
         OffsetReset::Earliest => Ok(handle.log_start_offset()),
         // A newly elected leader does not yet know how far the previous leader had committed.
         _ if !is_current => Err(ErrorCode::OffsetNotAvailable),
-        OffsetReset::Latest => Ok(latest),
+        // A record that is not due yet is not in the past.
+        OffsetReset::Latest => {
+            let first_waiting = handle.delivery_limit().map_err(|error| error.error_code())?.offset;
+            Ok(first_waiting.min(latest))
+        }
         OffsetReset::ByDuration { ms } => {
             let timestamp = Millis(clock::now().0.saturating_sub(ms).max(0));
             let found = timeout(SEARCH_TIMEOUT, handle.find_timestamp_with_tier(timestamp)).await;

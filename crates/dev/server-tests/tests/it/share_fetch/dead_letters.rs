@@ -1,6 +1,7 @@
 //! Dead-letter topics on one node.
 
 use ottla_model::{ErrorCode, Millis};
+use ottla_poll::until_async;
 use ottla_record::{BatchBuilder, Headers, Record};
 
 use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of, resource};
@@ -136,24 +137,43 @@ async fn letters_respect_the_size_limit_of_their_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_archived_without_letters_if_the_topic_is_not_meant_for_them() {
-    for (release, names) in [("4.4", &["dlq.disabled", "unprefixed", "dlq.missing"][..]), ("4.3", &["dlq.a"])]
-    {
+async fn letter_waits_for_a_topic_that_is_missing_or_lacks_its_flag() {
+    let (node, mut topic) = Topic::start(1, "").await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a")]).await;
+    topic.produce(0..1).await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    member.acknowledge((0, 0), &[REJECT]).await;
+    let notices = &node.running.node.broker().context.notices;
+    let is_noted = |cause: &str| notices.all().values().any(|it| it.contains(cause));
+    until_async(async || is_noted("the topic does not exist")).await;
+    topic.client.send(&create_with("dlq.a", 1, &[]), 7).await;
+    until_async(async || is_noted("errors.deadletterqueue.group.enable is false")).await;
+    assert_eq!(topic.stored().await, (0, 0), "the rejected record must not be archived yet");
+    topic.client.send(&alter_configs(vec![resource(2, "dlq.a", &[(ENABLE.0, 0, Some(ENABLE.1))])]), 1).await;
+    topic.await_complete(1).await;
+    assert_eq!(read(&mut topic.client, "dlq.a", 0, 1).await.len(), 1);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_archived_without_letters_if_a_stored_name_can_never_work_or_the_release_has_none() {
+    for (release, prefix) in [("4.4", "other."), ("4.3", "dlq.")] {
         let node = TestNode::of_release(release, CONFIGS).await;
         let mut topic = Topic::create(&node.running, 1).await;
         topic.initialize(1, 0).await;
-        for (name, configs) in [("dlq.disabled", &[][..]), ("unprefixed", &[ENABLE]), ("dlq.a", &[ENABLE])] {
-            assert_eq!(topic.client.send(&create_with(name, 1, configs), 7).await.topics[0].error_code, 0);
-        }
+        topic.client.send(&create_with("dlq.a", 1, &[ENABLE]), 7).await;
+        topic.configure_group(&[(TOPIC_NAME, "dlq.a")]).await;
+        let change = resource(4, "", &[("errors.deadletterqueue.topic.name.prefix", 0, Some(prefix))]);
+        topic.client.send(&alter_configs(vec![change]), 1).await;
+        // The stored name does not keep the group's configs from being written again.
+        topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY]).await;
+        topic.produce(0..1).await;
         let mut member = topic.member(&node.running, "a").await;
-        for (offset, name) in (0..).zip(names) {
-            topic.configure_group(&[(TOPIC_NAME, name)]).await;
-            topic.produce(offset..offset + 1).await;
-            member.fetch().await;
-            member.acknowledge((offset, offset), &[REJECT]).await;
-            topic.await_complete(offset + 1).await;
-            assert_eq!(read(&mut topic.client, name, 0, 0).await, [], "{name}");
-        }
+        member.fetch().await;
+        member.acknowledge((0, 0), &[REJECT]).await;
+        topic.await_complete(1).await;
+        assert_eq!(read(&mut topic.client, "dlq.a", 0, 0).await, [], "{release}");
         node.running.stop().await;
     }
 }

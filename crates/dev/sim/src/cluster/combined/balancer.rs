@@ -29,7 +29,6 @@ use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_server::node::Node;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::client::Client;
 use crate::cluster::findings::Event;
 use crate::cluster::layout::CLIENT_PORT;
@@ -97,13 +96,7 @@ pub fn unsettled(log: &SharedLog, image: &MetadataImage) -> Option<String> {
     let names = || Rate::ALL.map(Rate::name).into_iter().chain(ThrottledReplicas::NAMES);
     image.configs.iter().find_map(|(resource, configs)| {
         let name = names().find(|name| configs.get(*name).is_some_and(|value| !value.is_empty()))?;
-        let obstacle = format!("{name}={} remains for {resource:?}", configs[name]);
-        // One move puts no replica into both lists.
-        let [leaders, followers] = ThrottledReplicas::NAMES.map(|name| {
-            Vec::from_iter(configs.get(name).into_iter().flat_map(|list| list.split_terminator(',')))
-        });
-        let is_mixed = leaders.iter().any(|entry| followers.contains(entry));
-        Some(if is_mixed { KnownFault::ThrottleEntriesRemain.label(&obstacle) } else { obstacle })
+        Some(format!("{name}={} remains for {resource:?}", configs[name]))
     })
 }
 

@@ -93,6 +93,15 @@ impl Member {
     }
 }
 
+/// The assignment of one generation.
+#[derive(Debug)]
+pub(crate) struct Assignment {
+    /// By member id.
+    pub members: BTreeMap<Str, Bytes>,
+    /// Whether it lacks a paused partition that the leader has assigned.
+    pub is_reduced: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct ClassicGroup {
     pub id: Str,
@@ -135,6 +144,8 @@ pub(crate) struct ClassicGroup {
     pub member_epochs: BTreeMap<Str, i32>,
     /// Whether the group comes from a downgrade, and its assignment may be incomplete.
     pub needs_rebalance: bool,
+    /// Whether the coordinator has removed a paused partition from the last committed assignment.
+    pub is_reduced: bool,
     /// The pauses that the last committed assignment follows, and those that this generation's is going to.
     pub withheld: Pauses,
     pub withholding: Option<Pauses>,
@@ -168,6 +179,7 @@ impl ClassicGroup {
             subscribed_topics: None,
             joining: 0,
             needs_rebalance: false,
+            is_reduced: false,
             withheld: Pauses::default(),
             withholding: None,
             previously_assigned: None,

@@ -300,7 +300,7 @@ impl ClassicGroup {
         match self.state {
             GroupState::Stable if self.select_protocol() == self.protocol_name => {
                 // The other members are unaffected, so the response waits for the record and not for a rebalance.
-                let records = vec![records::group_metadata(self, None)];
+                let records = vec![records::group_metadata(self, None, step.level)];
                 let group = self.id.clone();
                 let replaced = StaticReplaced {
                     group,

@@ -128,7 +128,7 @@ impl ClassicGroup {
         self.update_subscribed_topics();
         self.transition(step.now.wall, GroupState::Empty);
         tracing::info!(group = self.id.as_str(), generation = self.generation, "group is empty");
-        step.append(vec![records::group_metadata(self, None)], Effect::None, None);
+        step.append(vec![records::group_metadata(self, None, step.level)], Effect::None, None);
     }
 
     fn start_generation(&mut self, step: &mut Step<'_>) {

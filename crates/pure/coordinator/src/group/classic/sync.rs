@@ -8,7 +8,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::Step;
-use super::group::{ClassicGroup, GroupState};
+use super::group::{Assignment, ClassicGroup, GroupState};
 use crate::group::outbox::Effect;
 use crate::group::records;
 use crate::group::request::Response;
@@ -96,9 +96,9 @@ impl ClassicGroup {
                 assignments.insert(member_id.clone(), records::copied(&assignment.assignment));
             }
         }
-        self.withhold(step.pauses, &mut assignments);
-        let record = records::group_metadata(self, Some(&assignments));
-        let effect = Effect::Assignment { group: self.id.clone(), generation: self.generation, assignments };
+        let assignment = self.withhold(step.pauses, assignments);
+        let record = records::group_metadata(self, Some(&assignment), step.level);
+        let effect = Effect::Assignment { group: self.id.clone(), generation: self.generation, assignment };
         step.append(vec![record], effect, None);
     }
 
@@ -108,16 +108,17 @@ impl ClassicGroup {
         &mut self,
         step: &mut Step<'_>,
         generation: i32,
-        assignments: BTreeMap<Str, Bytes>,
+        assignment: Assignment,
     ) -> bool {
         if self.state != GroupState::CompletingRebalance || generation != self.generation {
             return false;
         }
         self.complete_withholding();
+        self.is_reduced = assignment.is_reduced;
         for member in self.members.values_mut() {
             member.state.assignment = Bytes::new();
         }
-        for (member_id, assignment) in assignments {
+        for (member_id, assignment) in assignment.members {
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.state.assignment = assignment;
             }

@@ -3,39 +3,49 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_metadata::configs::pauses::{Pause, Pauses};
+use ottla_metadata::configs::pauses::{AssignorSupport, Pause, Pauses};
 use ottla_model::Millis;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use ottla_protocol::{Message, Str};
 
 use super::Step;
-use super::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState};
+use super::group::{Assignment, CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, Member};
 use super::join::Join;
 use crate::group::pause::{NamedPartition, partitions_of, paused_of};
 use crate::group::records::{self, EMBEDDED_VERSION_MAX, decode_embedded};
 
-/// The protocol of Kafka Streams, which fails if its partitions differ from the tasks in its user data.
-const STREAMS_PROTOCOL: &str = "stream";
-
 impl ClassicGroup {
     /// Returns whether pauses apply to the group.
     pub fn is_pausable(&self) -> bool {
-        self.members.is_empty() && self.protocol_type.is_none() || self.assigned().is_some()
+        self.members.is_empty() && self.protocol_type.is_none()
+            || self.stored_assignments().is_some_and(|it| self.may_reduce(&it))
     }
 
-    /// Decodes the assignments of all members. Returns `None` if the group cannot be paused.
+    /// Decodes the assignments of all members. Returns `None` unless they alone say what the members consume.
     fn decode<'a>(&self, all: impl Iterator<Item = &'a Bytes>) -> Option<Vec<ConsumerProtocolAssignment>> {
         let decode =
             |bytes: &Bytes| if bytes.is_empty() { Some(Default::default()) } else { decode_embedded(bytes) };
-        let is_supported =
-            self.uses_consumer_protocol() && self.protocol_name.as_deref() != Some(STREAMS_PROTOCOL);
-        is_supported.then(|| all.map(decode).collect())?
+        let assignor = self.protocol_name.as_deref().unwrap_or_default();
+        let is_standard = self.uses_consumer_protocol() && assignor != AssignorSupport::STREAMS;
+        is_standard.then(|| all.map(decode).collect())?
     }
 
-    /// Returns the partitions in the last stored assignment, or `None` if the group cannot be paused.
+    /// Returns whether partitions may be removed from these assignments. A group that is reduced stays so, whatever its
+    /// assignor.
+    fn may_reduce(&self, assignments: &[ConsumerProtocolAssignment]) -> bool {
+        let assignor = self.protocol_name.as_deref().unwrap_or_default();
+        let has_user_data =
+            assignments.iter().any(|it| it.user_data.as_ref().is_some_and(|it| !it.is_empty()));
+        self.is_reduced || AssignorSupport::of(assignor, has_user_data) != AssignorSupport::Unsupported
+    }
+
+    fn stored_assignments(&self) -> Option<Vec<ConsumerProtocolAssignment>> {
+        self.decode(self.members.values().map(|member| &member.state.assignment))
+    }
+
+    /// Returns the partitions in the last stored assignment, if they are known.
     pub fn assigned(&self) -> Option<BTreeSet<NamedPartition>> {
-        let assignments = self.decode(self.members.values().map(|member| &member.state.assignment))?;
-        let topics = assignments.into_iter().flat_map(|it| it.assigned_partitions);
+        let topics = self.stored_assignments()?.into_iter().flat_map(|it| it.assigned_partitions);
         Some(topics.flat_map(|it| named(it.topic, it.partitions)).collect())
     }
 
@@ -47,41 +57,52 @@ impl ClassicGroup {
     /// Returns the partitions that members have been assigned, had when they joined, or have not learned to give up.
     /// It is `None` during a rebalance, and if the group cannot be paused.
     pub fn owned(&self) -> Option<BTreeSet<NamedPartition>> {
-        let mut owned =
-            matches!(self.state, GroupState::Stable | GroupState::Empty).then(|| self.assigned())??;
+        let mut owned = (matches!(self.state, GroupState::Stable | GroupState::Empty) && self.is_pausable())
+            .then(|| self.assigned())??;
         if !self.pending_sync.is_empty() {
             owned.extend(self.previously_assigned.clone()?);
         }
-        // Some eager clients claim version 1 of the subscription, and omit its list of owned partitions.
-        let subscriptions = self.members.values().filter_map(|member| {
-            decode_embedded::<ConsumerProtocolSubscription>(&member.metadata(self.protocol_name.as_ref()))
-        });
-        owned.extend(
-            subscriptions.flat_map(|it| it.owned_partitions).flat_map(|it| named(it.topic, it.partitions)),
-        );
+        owned.extend(self.members.values().flat_map(|member| self.claims(member)));
         Some(owned)
+    }
+
+    /// Returns the partitions that a member has been assigned or had when it joined, if they are known.
+    pub fn owned_by(&self, member_id: &str) -> Option<BTreeSet<NamedPartition>> {
+        let member = self.members.get(member_id)?;
+        let assignment = self.decode([&member.state.assignment].into_iter())?.pop()?;
+        let assigned =
+            assignment.assigned_partitions.into_iter().flat_map(|it| named(it.topic, it.partitions));
+        Some(assigned.chain(self.claims(member)).collect())
+    }
+
+    fn claims(&self, member: &Member) -> impl Iterator<Item = NamedPartition> + use<> {
+        // Some eager clients claim version 1 of the subscription, and omit its list of owned partitions.
+        let subscription =
+            decode_embedded::<ConsumerProtocolSubscription>(&member.metadata(self.protocol_name.as_ref()));
+        subscription
+            .into_iter()
+            .flat_map(|it| it.owned_partitions)
+            .flat_map(|it| named(it.topic, it.partitions))
     }
 
     /// Removes the paused partitions from the leader's assignment. If the leader repeats it, either one may take
     /// effect, so both follow the same pauses.
     ///
     /// Other topics than the subscribed ones stay, because the next coordinator could not tell that they are missing.
-    pub(super) fn withhold(&mut self, pauses: &Pauses, assignments: &mut BTreeMap<Str, Bytes>) {
+    pub(super) fn withhold(&mut self, pauses: &Pauses, mut members: BTreeMap<Str, Bytes>) -> Assignment {
         let pauses = self.withholding.get_or_insert_with(|| pauses.clone()).clone();
-        match (!pauses.is_empty())
-            .then(|| self.decode(assignments.values()))
-            .flatten()
-            .zip(self.subscribed_topics.as_ref())
-        {
-            Some((decoded, topics)) => {
-                let is_withheld = |topic: &Str, index| topics.contains(topic) && pauses.covers(topic, index);
-                assignments
-                    .values_mut()
-                    .zip(decoded)
-                    .for_each(|(bytes, decoded)| reduce(bytes, decoded, is_withheld));
-            }
-            None => self.withholding = Some(Pauses::default()),
-        }
+        let decoded = (!pauses.is_empty()).then(|| self.decode(members.values())).flatten();
+        let Some((decoded, topics)) =
+            decoded.filter(|it| self.may_reduce(it)).zip(self.subscribed_topics.as_ref())
+        else {
+            self.withholding = Some(Pauses::default());
+            return Assignment { members, is_reduced: false };
+        };
+        let is_withheld = |topic: &Str, index| topics.contains(topic) && pauses.covers(topic, index);
+        let mut assigned = decoded.iter().flat_map(|it| &it.assigned_partitions);
+        let is_reduced = assigned.any(|it| it.partitions.iter().any(|index| is_withheld(&it.topic, *index)));
+        members.values_mut().zip(decoded).for_each(|(bytes, decoded)| reduce(bytes, decoded, is_withheld));
+        Assignment { members, is_reduced }
     }
 
     /// Notes what the committed assignment withholds. It must precede the replacement of the previous one.
@@ -90,16 +111,26 @@ impl ClassicGroup {
         self.previously_assigned = (!self.withheld.is_empty()).then(|| self.assigned()).flatten();
     }
 
-    /// Derives what a loaded assignment withholds. That is all that it lacks, because the pause may be gone.
+    /// Derives what a loaded assignment withholds. If it is reduced, that is all that it lacks, because the pause may
+    /// be gone.
     pub(super) fn derive_withheld(&mut self, step: &Step<'_>) {
-        let Some(assigned) = self.assigned() else { return };
-        let lacking = partitions_of(step.image, self.subscribed_topics.iter().flatten());
-        let entries = lacking.filter(|partition| !assigned.contains(partition)).map(|(topic, index)| Pause {
-            topic: topic.to_string(),
-            partition: Some(index),
-            end: Millis::MAX,
-        });
-        self.withheld = entries.collect();
+        let entries = Pauses::of(&step.image.configs.group(&self.id));
+        let Some(assigned) = (self.is_reduced || !entries.is_empty()).then(|| self.assigned()).flatten()
+        else {
+            return;
+        };
+        let subscribed = partitions_of(step.image, self.subscribed_topics.iter().flatten());
+        let lacking = Vec::from_iter(subscribed.filter(|partition| !assigned.contains(partition)));
+        // Ottla 0.5.0 does not store the mark.
+        self.is_reduced |= lacking.iter().any(|(topic, index)| entries.covers(topic, *index));
+        if self.is_reduced {
+            let entry = |(topic, index): NamedPartition| Pause {
+                topic: topic.to_string(),
+                partition: Some(index),
+                end: Millis::MAX,
+            };
+            self.withheld = lacking.into_iter().map(entry).collect();
+        }
     }
 
     /// Starts a rebalance if a stable assignment withholds other partitions than the paused ones.
@@ -107,7 +138,7 @@ impl ClassicGroup {
         if self.state != GroupState::Stable || !std::mem::take(&mut self.must_check_pauses) {
             return;
         }
-        let differs = self.withheld != *step.pauses && self.subscribed_topics.is_some();
+        let differs = self.withheld != *step.pauses && self.subscribed_topics.is_some() && self.is_pausable();
         let Some(assigned) = differs.then(|| self.assigned()).flatten() else {
             return;
         };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ottla_protocol::Str;
 
 use super::config::MigrationPolicy;
-use super::embedded;
 use super::group::{ConsumerWrite, session_timeout_ms};
+use super::{embedded, pauses};
 use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 use crate::group::modern::ModernGroup;
 
@@ -45,6 +45,7 @@ pub(super) fn downgrade(write: &mut ConsumerWrite<'_>, leaving: &[Str]) -> Optio
     let protocol = classic.select_protocol()?;
     classic.protocol_name = Some(protocol.clone());
     classic.update_subscribed_topics();
+    classic.is_reduced = pauses::is_reduced(write);
     classic.needs_rebalance = !leaving.is_empty() || group.state_name() != "Stable";
     tracing::info!(
         group = classic.id.as_str(),

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{ConsumerGroupMetadataValue, GroupRecordValue};
-use twox_hash::XxHash3_64;
 
 use super::downgrade::downgrade;
 use super::group::{ConsumerGroup, ConsumerWrite, session_timeout_ms};
 use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState};
+use super::pauses::pauses_hash;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
 use crate::group::modern::{ModernGroup, STATIC_LEAVE_EPOCH};
-use crate::group::pause::paused_of;
 use crate::group::timers::TimerKind;
 
 /// The most topics that a group can subscribe to by name. They need not exist, so nothing else bounds their number.
@@ -130,14 +129,6 @@ pub(super) fn update_epoch(write: &mut ConsumerWrite<'_>, before: &ConsumerGroup
     if let Some(key) = obsolete {
         write.record(key, None);
     }
-}
-
-/// Returns the hash of the paused partitions, or zero if there are none. As a part of the stored metadata hash, it
-/// lets the next coordinator notice a change too.
-fn pauses_hash(write: &ConsumerWrite<'_>) -> i64 {
-    let paused = paused_of(&write.cluster.image, write.pauses, write.group().topics.keys());
-    let text: String = paused.map(|(topic, index)| format!("{topic}:{index},")).collect();
-    if text.is_empty() { 0 } else { XxHash3_64::oneshot(text.as_bytes()) as i64 }
 }
 
 pub(super) fn put_epoch(write: &mut ConsumerWrite<'_>, epoch: i32, metadata_hash: i64) {

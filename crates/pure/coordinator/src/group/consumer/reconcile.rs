@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 
@@ -26,7 +27,7 @@ pub(super) fn reconcile(
     let group = write.group();
     let member = group.membership.member(member_id)?;
     let current = &member.current;
-    let step = Reconciliation { group, image: &write.cluster.image, member, owned };
+    let step = Reconciliation { group, image: &write.cluster.image, pauses: write.pauses, member, owned };
     let is_waiting = match current.state {
         MemberState::Stable => current.epoch == group.membership.target_epoch,
         MemberState::UnrevokedPartitions => step.may_own_any(&current.pending_revocation),
@@ -60,6 +61,7 @@ pub(super) fn reconcile(
 struct Reconciliation<'a> {
     group: &'a ConsumerGroup,
     image: &'a MetadataImage,
+    pauses: &'a Pauses,
     member: &'a Member,
     owned: Option<&'a [Partition]>,
 }
@@ -78,6 +80,12 @@ impl Reconciliation<'_> {
             let name = topic.name.as_bytes();
             lists.iter().any(|names| names.binary_search_by(|it| it.as_bytes()[..].cmp(name)).is_ok())
         })
+    }
+
+    /// Returns whether a partition is paused. The target assignment may be older than the pause.
+    fn is_paused(&self, (topic_id, index): Partition) -> bool {
+        !self.pauses.is_empty()
+            && self.image.topics.by_id(topic_id).is_some_and(|it| self.pauses.covers(&it.name, index))
     }
 
     /// Takes the topics that the member no longer subscribes to from it, without waiting for a new target assignment.
@@ -116,7 +124,8 @@ impl Reconciliation<'_> {
                 !self.group.owners.contains(&partition)
                     || epoch_in(&current.pending_revocation, partition).is_some()
             };
-            Some((partition, epoch_in(&kept, partition).or_else(|| is_free().then_some(epoch))?))
+            let granted = || (is_free() && !self.is_paused(partition)).then_some(epoch);
+            Some((partition, epoch_in(&kept, partition).or_else(granted)?))
         });
         let assigned: Vec<Assigned> = assigned.collect();
         let state = if assigned.len() < target.len() {

@@ -1,5 +1,7 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetDelete.
 
+use std::collections::BTreeSet;
+
 use ottla_model::{ErrorCode, Now, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
@@ -35,29 +37,20 @@ impl GroupCoordinator {
         request: OffsetCommitRequest,
         producer: Option<TransactionalProducer>,
     ) {
-        let mut dropped = self.released_in(now, &request);
         let validated = match producer {
-            None => match self.validate_commit(now, version, &request) {
-                Err(ErrorCode::UnknownMemberId) if self.is_reset(&request, &dropped) => {
-                    self.note_reset(&request.group_id, std::mem::take(&mut dropped));
-                    Ok(())
-                }
-                Ok(())
-                    if !dropped.is_empty()
-                        && self
-                            .body_for_commit(&request.group_id)
-                            .is_ok_and(|it| it.is_some_and(Body::is_empty)) =>
-                {
-                    self.note_reset(&request.group_id, std::mem::take(&mut dropped));
-                    Ok(())
-                }
-                // A member's late commit gets no error, which would make the client rejoin, retry or fail.
-                validated => validated,
-            },
+            None => self.validate_commit(now, version, &request),
+            Some(producer) => self.validate_transactional_commit(now, version, &request, producer),
+        };
+        let is_reset = validated == Err(ErrorCode::UnknownMemberId)
+            && producer.is_none()
+            && self.is_reset(now, &request);
+        // A member's late commit gets no error, which would make the client rejoin, retry or fail.
+        let dropped = if validated.is_ok() { self.late_partitions(&request) } else { BTreeSet::new() };
+        let validated = match validated {
+            _ if is_reset => Ok(()),
             // Without its offsets, the transaction's output would be written twice.
-            Some(producer) => self
-                .validate_transactional_commit(now, version, &request, producer)
-                .and_then(|()| dropped.is_empty().then_some(()).ok_or(ErrorCode::IllegalGeneration)),
+            Ok(()) if producer.is_some() && !dropped.is_empty() => Err(ErrorCode::IllegalGeneration),
+            validated => validated,
         };
         if let Err(error) = validated {
             let response = commit_response(&request, |_| error);
@@ -73,9 +66,10 @@ impl GroupCoordinator {
                 topic,
                 partition,
                 count,
-                "dropping a commit for released partitions"
+                "dropping a late commit that would undo a reset"
             );
         }
+        let marks_paused = is_reset || producer.is_none() && self.is_paused_and_empty(now, &request.group_id);
         let max = self.config.offset_metadata_max;
         let fits = |partition: &OffsetCommitRequestPartition| {
             let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
@@ -88,8 +82,9 @@ impl GroupCoordinator {
         let group_id = group_id.clone();
         let Some(group) = self.groups.get_mut(&group_id) else { return };
 
+        // The version of the record that has this field cannot have the mark of a reset.
         let expire_timestamp =
-            (request.retention_time_ms != -1).then(|| now.wall + request.retention_time_ms);
+            (request.retention_time_ms != -1 && !is_reset).then(|| now.wall + request.retention_time_ms);
         let level = self.cluster.metadata_version;
         let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let mut offsets = Vec::with_capacity(count);
@@ -108,6 +103,7 @@ impl GroupCoordinator {
                     expire_timestamp,
                     topic_id: topic.topic_id,
                     record_offset: Offset::NONE,
+                    is_reset: marks_paused && group.pause.pauses.covers(&name, partition.partition_index),
                 };
                 records.push(records::offset_commit(
                     &group_id,

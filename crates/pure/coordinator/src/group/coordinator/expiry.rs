@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::mirrors::TopicMirror;
 use ottla_model::{Millis, Now, Uuid};
 use ottla_protocol::Str;
 
@@ -25,6 +26,10 @@ impl GroupCoordinator {
         self.topics_deleted(now, deleted);
         let mut tombstones = Vec::new();
         let mut dead = Vec::new();
+        // While a mirror is paused, nothing commits the offsets that it has copied, or their receipts.
+        let configs = &self.cluster.image.configs;
+        let is_mirrored =
+            |topic: &str| TopicMirror::of(&configs.topic(topic)).is_some_and(|it| it.state.is_read_only());
         for (group_id, group) in &self.groups {
             if group.in_flight > 0 || !group.is_settled() {
                 continue;
@@ -35,7 +40,10 @@ impl GroupCoordinator {
             let mut has_offsets_left = self.transactions.slots_of(group_id).next().is_some();
             let mut expired = BTreeMap::<&str, usize>::new();
             for (topic, partition, value) in group.offsets.iter() {
-                if expires(topic, value) && !self.transactions.holds(group_id, topic, partition) {
+                if expires(topic, value)
+                    && !is_mirrored(topic)
+                    && !self.transactions.holds(group_id, topic, partition)
+                {
                     tombstones.push(Tombstone::offset(group_id, topic.clone(), partition));
                     *expired.entry(topic).or_default() += 1;
                 } else {

@@ -1,18 +1,17 @@
-//! Keeps each group's [released partitions](crate::group::pause) current, and judges commits by them.
+//! Keeps each group's [released partitions](crate::group::pause) current.
 
 use std::collections::BTreeSet;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::Now;
 use ottla_protocol::Str;
-use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern};
 use crate::group::classic::{GroupState, Join};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::modern::Cluster;
-use crate::group::pause::{NamedPartition, partitions_of, paused_of};
+use crate::group::pause::{NamedPartition, paused_of};
 
 impl Group {
     /// Reads the group's pauses again if they may have changed. The group acts on them at its next heartbeat.
@@ -60,7 +59,7 @@ impl Group {
     }
 
     /// Releases those of the partitions that certainly have no owner.
-    fn release(&mut self, image: &MetadataImage, mut partitions: Vec<NamedPartition>) {
+    pub(super) fn release(&mut self, image: &MetadataImage, mut partitions: Vec<NamedPartition>) {
         partitions.retain(|partition| !self.pause.released.contains(partition));
         let is_owned = |group: &ConsumerGroup, partition| group.is_owned(image, partition);
         let unowned: Vec<_> = match (&self.body, self.committed()) {
@@ -78,13 +77,11 @@ impl Group {
     }
 
     /// Returns whether a partition is released. After its pause, that lasts only while an assignment of it is due.
-    fn is_released(&self, partition @ (topic, index): &NamedPartition) -> bool {
+    pub(super) fn is_released(&self, partition @ (topic, index): &NamedPartition) -> bool {
         let is_due = match &self.body {
             Some(Body::Classic(group)) => {
                 group.is_subscribed_to(topic)
-                    && (group.state != GroupState::Stable
-                        || group.withheld.covers(topic, *index)
-                        || self.pause.reset.contains(partition))
+                    && (group.state != GroupState::Stable || group.withheld.covers(topic, *index))
             }
             Some(Body::Modern(Modern::Consumer(group))) => group.topics.contains(topic),
             _ => return false,
@@ -93,7 +90,7 @@ impl Group {
     }
 
     /// Returns whether an assignment that is not committed yet may give the partition to a member.
-    fn is_being_assigned(&self, image: &MetadataImage, partition: &NamedPartition) -> bool {
+    pub(super) fn is_being_assigned(&self, image: &MetadataImage, partition: &NamedPartition) -> bool {
         match &self.body {
             Some(Body::Classic(group)) => {
                 group.withholding.as_ref().is_some_and(|pauses| !pauses.covers(&partition.0, partition.1))
@@ -105,20 +102,18 @@ impl Group {
 }
 
 impl GroupCoordinator {
-    /// Releases the subscribed partitions of a loaded group that have no owner, whether they are paused or not.
-    pub(crate) fn release_unowned(&mut self, group_id: &str) {
-        let (Some(group), image) = (self.groups.get_mut(group_id), &self.cluster.image) else { return };
-        let subscribed = partitions_of(image, group.subscribed()).collect();
-        group.release(image, subscribed);
-    }
-
-    /// Removes a joining member's claims on released partitions. They are out of date, and would otherwise count as
-    /// ownership for the leader, in an upgrade and after a failover.
+    /// Removes a joining member's claims on released partitions, and on reset ones that it has not got since. They are
+    /// out of date, and would otherwise count as ownership for the leader, in an upgrade and after a failover.
     pub(super) fn void_claims(&self, group_id: &str, join: &mut Join) {
-        let Some(group) = self.groups.get(group_id).filter(|group| !group.pause.released.is_empty()) else {
-            return;
-        };
-        join.disclaim(|topic, index| group.is_released(&(topic.clone(), index)));
+        let may_be_void = |group: &&Group| group.offsets.has_resets() || !group.pause.released.is_empty();
+        let Some(group) = self.groups.get(group_id).filter(may_be_void) else { return };
+        let reset = group.offsets.iter().filter(|(.., offset)| offset.is_reset);
+        let mut reset = BTreeSet::from_iter(reset.map(|(topic, index, _)| (topic.clone(), index)));
+        group.retain_unowned(&self.cluster.image, &join.member_id, &mut reset);
+        join.disclaim(|topic, index| {
+            let partition = (topic.clone(), index);
+            reset.contains(&partition) || group.is_released(&partition)
+        });
     }
 
     /// Follows a committed assignment of a classic group, which ends the release of what it assigns.
@@ -128,69 +123,11 @@ impl GroupCoordinator {
         };
         if let Some(Body::Classic(classic)) = &group.body {
             let assigned = classic.assigned();
-            group.pause.retain(|pause, it| {
+            group.pause.retain(|_, it| {
                 assigned.as_ref().is_some_and(|assigned| !assigned.contains(it))
-                    && (classic.withheld.covers(&it.0, it.1)
-                        || pause.reset.contains(it) && classic.is_subscribed_to(&it.0))
+                    && classic.withheld.covers(&it.0, it.1)
             });
         }
         group.release_paused(&self.cluster.image);
     }
-
-    /// Returns the partitions of a commit that are released.
-    pub(super) fn released_in(
-        &mut self,
-        now: Now,
-        request: &OffsetCommitRequest,
-    ) -> BTreeSet<NamedPartition> {
-        let Some(group) = self.groups.get_mut(&request.group_id) else { return BTreeSet::new() };
-        group.refresh_pauses(&self.cluster, &request.group_id, now);
-        if group.pause.is_unused() {
-            return BTreeSet::new();
-        }
-        // The group may have offsets in topics to which it does not subscribe.
-        let paused = partitions_in(request)
-            .filter(|(topic, index)| group.pause.pauses.covers(topic, *index))
-            .collect();
-        group.release(&self.cluster.image, paused);
-        partitions_in(request).filter(|partition| group.is_released(partition)).collect()
-    }
-
-    /// Notes that a commit from outside the group sets the offsets of these released partitions.
-    pub(super) fn note_reset(&mut self, group_id: &str, partitions: BTreeSet<NamedPartition>) {
-        if let Some(group) = self.groups.get_mut(group_id) {
-            group.pause.reset.extend(partitions.iter().map(|(topic, index)| (topic.detached(), *index)));
-        }
-    }
-
-    /// Returns whether a commit comes from outside the group, and has only paused partitions among `released`.
-    pub(super) fn is_reset(
-        &self,
-        request: &OffsetCommitRequest,
-        released: &BTreeSet<NamedPartition>,
-    ) -> bool {
-        let Some(group) =
-            self.groups.get(&request.group_id).filter(|_| is_outside(request) && !released.is_empty())
-        else {
-            return false;
-        };
-        partitions_in(request).all(|partition| {
-            released.contains(&partition)
-                && group.pause.pauses.covers(&partition.0, partition.1)
-                && !group.is_being_assigned(&self.cluster.image, &partition)
-        })
-    }
-}
-
-fn is_outside(request: &OffsetCommitRequest) -> bool {
-    request.generation_id_or_member_epoch < 0
-        && request.member_id.is_empty()
-        && request.group_instance_id.is_none()
-}
-
-fn partitions_in(request: &OffsetCommitRequest) -> impl Iterator<Item = NamedPartition> {
-    request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.partition_index)))
 }

@@ -117,7 +117,7 @@ impl<'a, G: ModernGroup> Write<'a, G> {
     pub fn downgrade(&mut self, classic: ClassicGroup) {
         let tombstones = self.group.tombstones();
         self.changes.records.extend(tombstones.iter().map(|key| records::modern(key, None)));
-        self.changes.records.push(records::group_metadata(&classic, None));
+        self.changes.records.push(records::group_metadata(&classic, None, self.cluster.metadata_version));
         self.changes.is_ending = true;
         self.after_commit(FollowUp::Downgrade(Box::new(classic)));
     }

@@ -14,6 +14,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::share_leader::flaw_of_dead_letter_topic;
 
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
@@ -26,12 +27,33 @@ pub struct Change<'a> {
     pub replaced: Option<Vec<&'a str>>,
 }
 
+/// Rejects a new name that no dead-letter topic can have. The prefix may be in the brokers' files, so only they check.
+fn check_letter_topic(
+    broker: &Broker,
+    context: &RequestContext,
+    change: &Change<'_>,
+) -> Result<(), (ErrorCode, String)> {
+    let (kind, group) = (ConfigResourceType::Group, &change.resource.1);
+    let named = change.set.iter().rfind(|it| it.0 == LETTER_TOPIC).map(|it| parsed(it.1));
+    let is_checked = ConfigResourceType::from_number(change.resource.0) == Some(kind)
+        && broker.context.config.roles.broker
+        && !context.is_forwarded;
+    let Some(topic) = named.filter(|it| is_checked && !it.is_empty()) else { return Ok(()) };
+    let image = broker.image().clone();
+    let is_stored = image.configs.group(group).get(LETTER_TOPIC).is_some_and(|it| parsed(it) == topic);
+    match flaw_of_dead_letter_topic(&broker.context.layers_of(&image), topic).filter(|_| !is_stored) {
+        Some(flaw) => Err((ErrorCode::InvalidConfig, format!("{LETTER_TOPIC}: {flaw}"))),
+        None => Ok(()),
+    }
+}
+
 /// Returns the error and the message with which a change is refused.
 pub async fn check(
     broker: &Broker,
     context: &RequestContext,
     change: Change<'_>,
 ) -> Result<(), (ErrorCode, String)> {
+    check_letter_topic(broker, context, &change)?;
     let (access, (kind, name)) = (Access::new(broker, context), &change.resource);
     let Some(kind) = ConfigResourceType::from_number(*kind).filter(|_| access.is_enabled()) else {
         return Ok(());

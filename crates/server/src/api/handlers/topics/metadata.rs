@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::invalid_topic_name;
-use ottla_metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::metadata::{
@@ -70,7 +70,13 @@ pub async fn handle(
 }
 
 fn brokers(broker: &Broker, image: &MetadataImage, context: &RequestContext) -> Vec<MetadataResponseBroker> {
+    let is_own = |it: &BrokerRegistration| it.id == broker.context.node_id;
+    let departed = image
+        .cluster
+        .brokers()
+        .filter(|it| broker.context.departures.is_recent(it) && !is_own(it) && context.is_from_librdkafka());
     leaders::brokers(image, broker.context.node_id, &context.listener)
+        .chain(departed.filter_map(|it| Some((&**it, it.listener(&context.listener)?))))
         .map(|(registration, listener)| MetadataResponseBroker {
             node_id: registration.id.0,
             host: Str::from(listener.host.as_ref()),

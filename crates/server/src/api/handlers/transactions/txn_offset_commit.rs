@@ -51,6 +51,9 @@ pub async fn handle(
     {
         return response_of(offset_commit::failed(offsets_of(request), error), version);
     }
+    if context.is_from_librdkafka() {
+        broker.session.as_coordinator.note();
+    }
     let producer = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let transaction = TransactionalRequest {
         transactional_id: request.transactional_id.detached(),

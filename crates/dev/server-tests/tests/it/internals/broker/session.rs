@@ -8,7 +8,12 @@ use tokio::time::Instant;
 #[test]
 fn session_is_extended_only_by_accepted_unfenced_heartbeats() {
     let (timeout, full_timeout) = (Duration::from_secs(9), Duration::from_secs(18));
-    let session = Session { timeout, full_timeout, last_heard: parking_lot::Mutex::default() };
+    let session = Session {
+        timeout,
+        full_timeout,
+        last_heard: parking_lot::Mutex::default(),
+        as_coordinator: Default::default(),
+    };
     let begun = Instant::now();
     let after = |seconds| begun + Duration::from_secs(seconds);
     let taken = BrokerHeartbeatResponse { error_code: 0, is_fenced: false, ..Default::default() };

@@ -182,3 +182,34 @@ fn node_that_is_only_a_broker_starts_with_policy_classes_and_strimzis_principal_
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings.iter().all(|it| it.contains("policy.class.name is ignored")), "{warnings:?}");
 }
+
+#[test]
+fn protection_behind_a_prefix_that_is_not_read_stops_the_start_unless_it_is_a_plugins() {
+    for (name, value) in [
+        ("oauthbearer.sasl.oauthbearer.groups.claim.name", "groups"),
+        ("my.sasl.oauthbearer.expected.audience", "kafka"),
+        ("ssl.ssl.client.auth", "required"),
+        ("server.ssl.truststore.location", "/trusted"),
+    ] {
+        let error = load(&format!("{name}={value}")).map(drop).unwrap_err();
+        assert!(error.contains(&format!("write {}", name.split_once('.').unwrap().1)), "{error}");
+    }
+    for name in [
+        "listener.name.sasl.oauthbearer.groups.claim.name",
+        "listener.name.oauthbearer.sasl.oauthbearer.groups.claim.name",
+        "listener.name.external.oauth.sasl.oauthbearer.groups.claim.name",
+        "confluent.sasl.oauthbearer.groups.claim.name",
+        "external.ssl.truststore.location",
+    ] {
+        let error = load(&format!("{name}=value")).map(drop).expect_err(name);
+        assert!(error.contains(&format!("{name}: ")), "{error}");
+    }
+    for harmless in [
+        "cruise.control.metrics.reporter.ssl.truststore.location=/trusted",
+        "confluent.metadata.server.ssl.client.auth=required",
+        "listener.name.elsewhere.ssl.client.auth=required",
+        "ssl.ssl.client.auth=required\nssl.client.auth=required",
+    ] {
+        load(harmless).unwrap();
+    }
+}

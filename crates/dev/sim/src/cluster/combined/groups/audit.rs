@@ -20,7 +20,7 @@ use ottla_record::Batches;
 use super::consumer::fetch_offset;
 use super::deliveries::{Logged, STATE_TOPICS, SharePartition};
 use super::{COMMITTED_QUEUE, MIGRATING_GROUP, MODERN_GROUP, QUEUES, SLOTS, TOPICS};
-use crate::cluster::allowances::KnownFault;
+
 use crate::cluster::batches::{Outcome, read};
 use crate::cluster::combined::plan::Part;
 use crate::cluster::combined::state::{Combined, Session, now};
@@ -179,10 +179,7 @@ pub fn check_deliveries(world: &World, state: &mut Combined) -> Result<(), Strin
             if !original.is_none_or(is_copy) {
                 let violation =
                     format!("the dead letter for offset {} of {key} has another value", letter.offset);
-                let violation = match letter.value {
-                    None => KnownFault::DeadLetterLacksRecord.label(&violation),
-                    Some(_) => violation,
-                };
+
                 state.history.fail_unless_lost(&STATE_TOPICS, violation);
             }
             offsets.insert(letter.offset);

@@ -15,7 +15,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::cluster::allowances::KnownFault;
 use crate::cluster::findings::Event;
 use crate::cluster::history::History;
 use crate::cluster::session::Partition;
@@ -254,13 +253,7 @@ impl Ownership {
             let violation = format!(
                 "{group} has the offset {fetched} for {partition}, after {committed} of {committer:?}"
             );
-            history.fail_unless_lost(
-                &STATE_TOPICS,
-                match committer {
-                    Committer::FormerOwner => KnownFault::CommitIsDropped.label(&violation),
-                    _ => violation,
-                },
-            );
+            history.fail_unless_lost(&STATE_TOPICS, violation);
         }
     }
 }

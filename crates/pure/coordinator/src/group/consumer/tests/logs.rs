@@ -1,5 +1,6 @@
 //! Records of Apache Kafka: those that 4.4.0 wrote for the same requests, those of older versions, and compacted logs.
 
+use ottla_metadata::features::MetadataVersion;
 use ottla_model::Now;
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -175,7 +176,8 @@ fn last_record_decides_the_group_type_whatever_compaction_has_left() {
     let offset = fixture.log.clone();
     // Both members own both partitions.
     let members = [member_of_kafka_4_0(&a, 0, t), member_of_kafka_4_0(&b, 0, t)].concat();
-    let classic = vec![records::new_group(&ClassicGroup::new(GROUP, fixture.now.wall))];
+    let classic =
+        vec![records::new_group(&ClassicGroup::new(GROUP, fixture.now.wall), MetadataVersion::LATEST)];
     let consumer = fixture.replayed(&members);
     let tombstones = consumer.groups[&GROUP].modern().unwrap().tombstones();
     let classic_tombstone = vec![records::group_tombstone(&GROUP)];

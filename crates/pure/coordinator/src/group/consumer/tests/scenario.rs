@@ -85,9 +85,10 @@ impl Scenario {
                     .or_insert(format!("{first}{mark}"));
             }
             "delete-topic" => fixture.delete_topic(first),
-            "group-config" | "broker-config" => {
+            "group-config" | "topic-config" | "broker-config" => {
                 let (kind, resource) = match words.verb() {
                     "group-config" => (ConfigResourceType::Group, GROUP),
+                    "topic-config" => (ConfigResourceType::Topic, first.into()),
                     _ => (ConfigResourceType::Broker, Str::EMPTY),
                 };
                 let record = |(name, value): (&str, &str)| {
@@ -297,7 +298,12 @@ impl Scenario {
             Some(V::ConsumerGroupRegularExpression(value)) => format!("{:?}", value.topics),
             Some(_) => "written".to_owned(),
         };
-        format!("{key}: {value}").trim_end().to_owned()
+        let mark = match records::decode(&record.key, record.value.as_ref()).unwrap() {
+            records::Decoded::Offset { value: Some(it), .. } if it.is_reset => " reset",
+            records::Decoded::Group { is_reduced: true, .. } => " reduced",
+            _ => "",
+        };
+        format!("{key}: {value}").trim_end().to_owned() + mark
     }
 
     fn response(&mut self, ticket: Ticket, response: Response) -> String {
