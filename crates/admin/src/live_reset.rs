@@ -5,7 +5,6 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_model::{Millis, TopicPartition};
 
-use crate::error::list;
 use crate::pause::{self, Pausable, Pause, Positions, positions};
 use crate::reset::ResetPlan;
 use crate::{Error, Result};
@@ -45,23 +44,10 @@ pub struct LiveReset<'a> {
 pub struct LiveResetOutcome<E> {
     /// The committed plan.
     pub reset: Result<ResetPlan, E>,
-    /// The partitions with records in which a failed reset has committed the log start offset.
-    rewound: Vec<TopicPartition>,
+    /// What a user should know about the partitions without a committed offset after a failure.
+    pub notes: Vec<String>,
     /// The removal of the pause. If it has failed, the partitions may stay paused until [`LiveReset::end`].
     pub resumed: Result<()>,
-}
-
-impl<E> LiveResetOutcome<E> {
-    /// Describes the offsets that a failed reset has committed in partitions with records.
-    pub fn rewound(&self) -> Option<String> {
-        (!self.rewound.is_empty()).then(|| {
-            format!(
-                "the group had no committed offset in {}, and continues at the log start offset there, so that it \
-                 skips nothing",
-                list(&self.rewound)
-            )
-        })
-    }
 }
 
 impl<'a> LiveReset<'a> {
@@ -97,12 +83,15 @@ impl<'a> LiveReset<'a> {
             Ok(plan)
         };
         let reset = reset.await;
-        // The reset's own error is the one to report.
-        let stored = match reset {
-            Ok(_) => Vec::new(),
-            Err(_) => self.group.store_released(&mut positions).await.unwrap_or_default(),
-        };
-        rewound.retain(|of| stored.contains(of));
-        LiveResetOutcome { reset, rewound, resumed: pause::remove(self.admin, self.id, &self.entries).await }
+        let mut notes = Vec::new();
+        if reset.is_err() {
+            // The reset's own error is the one to report.
+            let stored = self.group.store_released(&mut positions).await.unwrap_or_default();
+            rewound.retain(|of| stored.contains(of));
+            notes.extend(
+                positions::describe_rewound(&rewound).into_iter().chain(positions.describe_unstored()),
+            );
+        }
+        LiveResetOutcome { reset, notes, resumed: pause::remove(self.admin, self.id, &self.entries).await }
     }
 }

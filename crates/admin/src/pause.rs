@@ -304,10 +304,18 @@ pub async fn remove(admin: &Admin, group: &str, removed: &[Pause]) -> Result<()>
     edit(admin, group, ListEdit::Subtract, removed).await
 }
 
-/// Removes the entries that the selections cover, or all if there are none, and returns them. It also removes those
+/// What [`resume`] has done.
+pub struct Resumed {
+    /// The entries that it has removed.
+    pub entries: Vec<Pause>,
+    /// What a user should know about the partitions without a committed offset.
+    pub notes: Vec<String>,
+}
+
+/// Removes the entries that the selections cover, or all if there are none. It also removes those
 /// that have ended. The group need not exist any more. Fails with [`Error::WiderPause`] and changes nothing if a
 /// selection would stay paused.
-pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Result<Vec<Pause>> {
+pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Result<Resumed> {
     let (mut removed, kept): (Vec<_>, Vec<_>) =
         entries(admin, group).await?.into_iter().partition(|entry| entry.end <= now());
     if removed.is_empty() && kept.is_empty() && groups::find(admin, group).await?.is_none() {
@@ -326,26 +334,48 @@ pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Res
             return Err(Error::WiderPause { scope: scope.to_string(), entry });
         }
     }
-    store_added(admin, group, &resumed).await?;
-    removed.extend(resumed.iter().cloned());
+    let (rewound, leaderless) = store_missing(admin, group, &resumed).await?;
+    let mut notes = Vec::from_iter(positions::describe_rewound(&rewound));
+    let end = resumed.iter().map(|entry| entry.end).max().unwrap_or(Millis::MAX);
+    let held = entries_of(admin, &leaderless, end);
+    if !held.is_empty() {
+        edit(admin, group, ListEdit::Append, &held).await?;
+        notes.push(format!(
+            "the pause stays in {}, with no committed offset and no leader",
+            list(&leaderless)
+        ));
+    }
+    removed.extend(resumed.iter().filter(|entry| !held.contains(entry)).cloned());
     remove(admin, group, &removed).await?;
-    Ok(resumed)
+    Ok(Resumed { entries: resumed, notes })
 }
 
-/// Stores the position in partitions that `entries` have covered since their creation, so that no member has had one.
-async fn store_added(admin: &Admin, id: &str, entries: &[Pause]) -> Result<()> {
-    let entries = Vec::from_iter(entries.iter().filter(|entry| entry.partition.is_none()).cloned());
+/// Commits the log start offset in the partitions of `entries` that have records and no position, such as those that
+/// have been added during the pause. Returns those partitions, and the ones that lack the leader for it.
+async fn store_missing(
+    admin: &Admin,
+    id: &str,
+    entries: &[Pause],
+) -> Result<(Vec<TopicPartition>, Vec<TopicPartition>)> {
     if entries.is_empty() {
-        return Ok(());
+        return Ok(Default::default());
     }
     let group = match Pausable::find(admin, id).await {
         Ok(group) if group.kind != GroupType::Share => group,
         Err(Error::Client(error)) if error.is_retriable() => return Err(error.into()),
         // The config outlives its group.
-        _ => return Ok(()),
+        _ => return Ok(Default::default()),
     };
-    let mut positions = positions::of_added(admin, id, group.read_partitions(&entries).await?).await?;
-    group.store_released(&mut positions).await.map(drop)
+    let mut partitions = group.read_partitions(entries).await?;
+    let (bounds, leaderless) = match positions::uncommitted(admin, id, partitions.clone()).await {
+        Err(Error::NoLeader(leaderless)) => {
+            partitions.retain(|of| !leaderless.contains(of));
+            (positions::uncommitted(admin, id, partitions).await?, leaderless)
+        }
+        bounds => (bounds?, Vec::new()),
+    };
+    let starts = bounds.into_iter().filter(|(_, it)| !it.is_empty).map(|(of, it)| (of, it.start));
+    Ok((group.store_released(&mut starts.collect()).await?, leaderless))
 }
 
 fn matches(pattern: &str, entry: &Pause) -> bool {

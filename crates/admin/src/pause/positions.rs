@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use ottla_client::Admin;
 use ottla_model::{ErrorCode, Offset, TopicPartition};
 
+use crate::error::list;
 use crate::offsets::{self, Leaderless};
 use crate::{Error, Result};
 
@@ -44,10 +45,16 @@ pub(crate) async fn uncommitted(
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let mut bounds = BTreeMap::new();
+    let (mut bounds, mut leaderless) = (BTreeMap::new(), Vec::new());
     for (of, range) in offsets::ranges(admin, &partitions, Leaderless::Skip).await? {
-        let (Some(start), Some(end)) = range else { return Err(Error::NoLeader(vec![of])) };
-        bounds.insert(of, Bounds { start: Offset(start), end: Offset(end), is_empty: start == end });
+        if let (Some(start), Some(end)) = range {
+            bounds.insert(of, Bounds { start: Offset(start), end: Offset(end), is_empty: start == end });
+        } else {
+            leaderless.push(of);
+        }
+    }
+    if !leaderless.is_empty() {
+        return Err(Error::NoLeader(leaderless));
     }
     partitions.retain(|of| !bounds[of].is_empty);
     if !partitions.is_empty() {
@@ -56,6 +63,17 @@ pub(crate) async fn uncommitted(
         }
     }
     Ok(bounds)
+}
+
+/// Describes that the log start offset has been committed in these partitions, if there are any.
+pub(crate) fn describe_rewound(partitions: &[TopicPartition]) -> Option<String> {
+    (!partitions.is_empty()).then(|| {
+        format!(
+            "the group had no committed offset in {}, and continues at the log start offset there, so that it skips \
+             nothing",
+            list(partitions)
+        )
+    })
 }
 
 impl FromIterator<(TopicPartition, Offset)> for Positions {
@@ -90,6 +108,18 @@ impl Positions {
         self.0.iter().map(|(of, offset)| (of, *offset))
     }
 
+    /// Describes the positions that are not stored when a pause ends, if there are any.
+    pub fn describe_unstored(&self) -> Option<String> {
+        let positions = Vec::from_iter(self.iter().map(|(of, offset)| format!("{of}@{offset}")));
+        (!positions.is_empty()).then(|| {
+            format!(
+                "no position could be stored for {}; a member with auto.offset.reset=latest that gives up such a \
+                 partition skips records, unless you reset it to that offset",
+                list(&positions)
+            )
+        })
+    }
+
     /// Commits the positions in the partitions that are released, unless a member has committed there meanwhile.
     /// Returns the partitions in which it has committed.
     pub(super) async fn store(
@@ -118,19 +148,4 @@ impl Positions {
         }
         Ok(offsets.into_keys().collect())
     }
-}
-
-/// Returns the log start offsets of those `paused` partitions that have been added to their topics during the pause.
-///
-/// The pause has left an offset in each partition that its topic had then.
-pub(super) async fn of_added(
-    admin: &Admin,
-    group: &str,
-    mut paused: Vec<TopicPartition>,
-) -> Result<Positions> {
-    let committed = admin.committed_offsets(group).await?;
-    let last = BTreeMap::from_iter(committed.keys().map(|of| (&*of.topic, of.partition)));
-    paused.retain(|of| last.get(&*of.topic).is_some_and(|last| of.partition > *last));
-    let bounds = uncommitted(admin, group, paused).await?.into_iter();
-    Ok(bounds.filter(|(_, it)| !it.is_empty).map(|(of, it)| (of, it.start)).collect())
 }

@@ -231,7 +231,7 @@ fn partition_that_is_added_during_a_pause_is_read_from_its_start() {
     prints(at, "groups pause g t");
     prints(at, "topics grow t -p 2 --yes");
     produce(at, "produce t -p 1", "new\n");
-    prints(at, "groups resume g");
+    remarks(at, "groups resume g", 0, "no committed offset in t-1");
     let offsets = block_on(admin(at).committed_offsets("g")).unwrap();
     assert_eq!(Vec::from_iter(offsets.values().map(|it| it.offset)), [Offset(1), Offset(0)]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_admin::groups::{self, GroupView};
-use ottla_admin::pause::{self, Owners, Pausable, Pause, Paused, Positions, Start};
+use ottla_admin::pause::{self, Owners, Pausable, Pause, Paused, Positions, Resumed, Start};
 use ottla_admin::selection::Selection;
 use ottla_admin::utc::Timestamp;
 use ottla_admin::{Error, quantity};
@@ -76,7 +76,10 @@ pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
                 pause::remove(admin, &args.group, &own).await?;
                 return Err(error.into());
             }
-            Some(Err(error @ Error::PauseEnded(_))) => return Err(error.into()),
+            Some(Err(error @ Error::PauseEnded(_))) => {
+                positions.describe_unstored().iter().for_each(|line| warning!("{line}"));
+                return Err(error.into());
+            }
             failed => {
                 let _ = group.store_released(&mut positions).await;
                 warn_of_unstored(&args.group, &positions);
@@ -132,7 +135,11 @@ fn warn_of_unstored(id: &str, positions: &Positions) {
 }
 
 pub async fn resume(admin: &Admin, group: &str, topics: &[Selection], format: Format) -> Result<()> {
-    let removed = pause::resume(admin, group, topics).await?;
+    let Resumed { entries: removed, notes } = match pause::resume(admin, group, topics).await {
+        Err(error @ Error::PositionRejected(..)) => return Err(with_hint(error, "the pause stays")),
+        resumed => resumed?,
+    };
+    notes.iter().for_each(|line| warning!("{line}"));
     let reason = if removed.is_empty() { "nothing was paused there" } else { "the pause is removed" };
     print(admin, group, &removed, format, reason).await?;
     if removed.is_empty()

@@ -214,7 +214,7 @@ async fn run_round(
         }
     };
     let outcome = live.run(interruptible).await;
-    outcome.rewound().iter().for_each(|line| warning!("{line}"));
+    outcome.notes.iter().for_each(|line| warning!("{line}"));
     let until = Timestamp(live.end.0).to_seconds();
     let plan = outcome.reset.inspect_err(|_| {
         if outcome.resumed.is_err() {

@@ -114,9 +114,11 @@ pub async fn resume(visit: &Visit) -> Outcome {
     let form =
         form(visit, "Resume", id, &topics.collect()).text("The group continues at its committed offsets.");
     let change = async {
-        match pause::resume(admin, id, &selections(visit)?).await?.is_empty() {
+        let resumed = pause::resume(admin, id, &selections(visit)?).await?;
+        let notes = String::from_iter(resumed.notes.iter().map(|it| format!(" Note that {it}.")));
+        match resumed.entries.is_empty() {
             true => Err(Failure::invalid("Nothing is paused there.")),
-            false => Reply::done(Url::group(id, ""), "Resumed.".to_owned()),
+            false => Reply::done(Url::group(id, ""), format!("Resumed.{notes}")),
         }
     };
     form.submit(subpage(id, "Resume partitions"), change).await

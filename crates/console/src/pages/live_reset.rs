@@ -149,8 +149,8 @@ async fn reset(
 
 fn conclude(live: &LiveReset<'_>, outcome: LiveResetOutcome<Failure>) -> Result<(), Failure> {
     let until = units::time(live.end.0);
-    let rewound = outcome.rewound().map(|it| format!(" Note that {it}.")).unwrap_or_default();
-    let reset = outcome.reset.map_err(|it| Failure { message: format!("{}{rewound}", it.message), ..it });
+    let notes = String::from_iter(outcome.notes.iter().map(|it| format!(" Note that {it}.")));
+    let reset = outcome.reset.map_err(|it| Failure { message: format!("{}{notes}", it.message), ..it });
     match (reset, outcome.resumed.map_err(Failure::from)) {
         (Ok(_), Ok(())) => Ok(()),
         (Err(failure), Ok(())) => Err(failure),

@@ -92,8 +92,8 @@ pub fn is_protection(name: &str) -> bool {
 ///
 /// Plugins have the configs of their clients and servers under prefixes of their own, and those are no slips.
 pub(super) fn behind_unread_prefix(name: &str, is_listener: impl Fn(&str) -> bool) -> Option<&'static str> {
-    const OF_PLUGINS: [&str; 6] =
-        ["listener.name.", "confluent.", "kafka.rest.", "zookeeper.", "rlmm.", "rsm."];
+    const OF_PLUGINS: [&str; 7] =
+        ["listener.name.", "confluent.", "cruise.control.", "kafka.rest.", "zookeeper.", "rlmm.", "rsm."];
     const OF_CLIENTS: [&str; 6] =
         ["ssl.cipher.", "ssl.crl.", "ssl.enabled.", "ssl.engine.", "ssl.truststore.", "sasl.jaas."];
     const OF_SERVERS: [&str; 3] = ["listener", "max.connection", "sasl.enabled."];
@@ -118,7 +118,8 @@ pub(super) fn behind_unread_prefix(name: &str, is_listener: impl Fn(&str) -> boo
     let is_slip = match Vec::from_iter(prefix.split('.'))[..] {
         ["listener", "name"] | ["listener", "name", "oauthbearer"] => true,
         ["listener", "name", listener, mechanism] => {
-            is_listener(listener) && base.starts_with("sasl.oauthbearer.") && mechanism != "oauthbearer"
+            let is_of_other = base.starts_with("sasl.oauthbearer.") && mechanism != "oauthbearer";
+            is_listener(listener) && (is_of_other || base.starts_with("ssl."))
         }
         ["confluent"] => !is_shared,
         ref words => {

@@ -200,6 +200,7 @@ fn protection_behind_a_prefix_that_is_not_read_stops_the_start_unless_it_is_a_pl
         "listener.name.external.oauth.sasl.oauthbearer.groups.claim.name",
         "confluent.sasl.oauthbearer.groups.claim.name",
         "external.ssl.truststore.location",
+        "listener.name.external.sasl_ssl.ssl.client.auth",
     ] {
         let error = load(&format!("{name}=value")).map(drop).expect_err(name);
         assert!(error.contains(&format!("{name}: ")), "{error}");
