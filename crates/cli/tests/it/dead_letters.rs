@@ -28,46 +28,49 @@ fn notes(run: impl Fn(&str) -> String) -> String {
 }
 
 #[test]
-fn change_of_a_groups_configs_is_refused_if_an_acl_denies_its_sender_their_effect() {
+fn change_of_a_groups_configs_needs_the_rights_that_the_brokers_would_use() {
     let broker = start(TestBroker::builder().user("ann", "wonder").authorizer());
     let at = &broker.bootstrap_servers();
     let [admin, ann] = ["admin", "ann"].map(|user| format!("-c {}", broker.client_file(user).display()));
     let run = |words: &str| prints(at, &format!("{words} {admin}"));
     add_job(run);
     run("acls add ann --operation all --group *");
-    run("acls add ann --deny --operation write --topic dlq.billing");
-    run("acls add ann --deny --operation read --topic t");
+    run("acls add ann --operation write --topic dlq. --prefixed");
+    run("acls add ann --deny --operation write --topic dlq.denied");
+    run("acls add ann --operation create --topic dlq.ann");
     let set = |group: &str, configs: &str, code, remark| {
         remarks(at, &format!("configs set group {group} {configs} --yes {ann}"), code, remark)
     };
-    set("own", &format!("{NAME}=dlq.billing"), 1, "denies you WRITE on the dead-letter topic");
-    set("own", &format!("{NAME}=dlq.billing\x01"), 1, "denies you WRITE");
-    set("g", &format!("{COPY}\x01"), 1, "denies you READ");
-    // A missing grant is no denial, and this group has no state in `t`.
+    set("own", &format!("{NAME}=dlq.denied"), 1, "need WRITE on the dead-letter topic");
+    set("own", &format!("{NAME}=dlq.denied\x01"), 1, "need WRITE");
+    set("own", &format!("{NAME}=dlq.billing"), 1, "need CREATE");
+    set("g", &format!("{COPY}\x01"), 1, "need READ");
+    // This group has no state in `t`.
     set("own", &format!("{NAME}=dlq.ann {COPY}"), 0, "");
     set("g", &format!("{NAME}=dlq.ann"), 0, "");
-    set("g", COPY, 1, "denies you READ on a topic of the group");
+    set("g", COPY, 1, "need READ on each topic of the group");
 
     run(&format!("configs set group g {NAME}=dlq.billing {COPY} --yes"));
     until(|| run("configs describe group g").contains("dlq.billing"));
     set("g", &format!("{NAME}=dlq.billing {COPY} share.delivery.count.limit=3"), 0, "");
-    set("g", &format!("{NAME}=dlq.ann"), 1, "denies you READ");
+    set("g", &format!("{NAME}=dlq.ann"), 1, "need READ");
+    run("acls add ann --operation read --topic t");
+    set("g", &format!("{NAME}=dlq.ann"), 0, "");
+    run("acls remove ann --operation write --topic dlq. --prefixed --yes");
+    set("g", &format!("{NAME}=dlq.billing"), 1, "need WRITE");
 
     run("configs set broker default balancer.exclude.topics=t --yes");
     run("acls add ann --operation alter-configs --cluster");
-    run("acls add ann --deny --operation alter --cluster");
-    remarks(
-        at,
-        &format!("configs set broker default balancer.mode=continuous --yes {ann}"),
-        1,
-        "denies you ALTER",
-    );
+
+    remarks(at, &format!("configs set broker default balancer.mode=continuous --yes {ann}"), 1, "need ALTER");
     remarks(
         at,
         &format!("configs delete broker default balancer.exclude.topics --yes {ann}"),
         1,
-        "denies you ALTER",
+        "need ALTER",
     );
+    run("acls add ann --operation alter --cluster");
+    prints(at, &format!("configs delete broker default balancer.exclude.topics --yes {ann}"));
 }
 
 #[test]

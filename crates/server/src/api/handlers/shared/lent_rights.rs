@@ -1,9 +1,9 @@
 //! The configs that make the brokers act with their own rights: dead letters and the balancer.
 //!
-//! A change is refused if an ACL denies its sender what the brokers would then do. A grant is not needed, as in Apache
-//! Kafka, and stored values are not checked again.
+//! The sender of a change needs the right to do what the brokers would then do, unlike in Apache Kafka. Stored values
+//! are not checked again.
 
-use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::is_balancer_config;
 use ottla_coordinator::group::StartOffsets;
 use ottla_metadata::{ConfigResource, MetadataImage};
@@ -64,17 +64,13 @@ pub async fn check(
     let is_replaced = |name: &str| change.replaced.as_ref().is_none_or(|all| all.contains(&name));
     let set = |name: &str| change.set.iter().rfind(|it| it.0 == name).map(|it| parsed(it.1));
     let after = |name: &str| set(name).unwrap_or(if is_replaced(name) { "" } else { before(name) });
-    // The audit log gets only the denials.
-    let is_denied = |operation, kind, name| {
-        access.is_denied(operation, kind, name) && !access.allows(operation, kind, name)
-    };
     if kind == ConfigResourceType::Broker {
         let named = change.replaced.iter().flatten().copied().chain(change.set.iter().map(|it| it.0));
         let mut names = named.chain(stored.keys().map(|it| &**it)).filter(|it| is_balancer_config(it));
         if names.any(|it| is_replaced(it) && set(it) != Some(before(it)))
-            && is_denied(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+            && !access.allows_cluster(Operation::Alter)
         {
-            let message = "The balancer moves replicas, and an ACL denies you ALTER on the cluster.";
+            let message = "The balancer moves replicas, so you need ALTER on the cluster.";
             return Err((ErrorCode::ClusterAuthorizationFailed, message.to_owned()));
         }
     }
@@ -83,23 +79,19 @@ pub async fn check(
     if kind != ConfigResourceType::Group || !is_changed {
         return Ok(());
     }
-    let refused =
-        |right: &str| Err((ErrorCode::TopicAuthorizationFailed, format!("An ACL denies you {right}.")));
+    let refused = |right: &str| Err((ErrorCode::TopicAuthorizationFailed, format!("You need {right}.")));
     let topic = after(LETTER_TOPIC);
-    if !topic.is_empty() && is_denied(Operation::Write, ResourceType::Topic, topic) {
+    if !topic.is_empty() && !access.allows_topic(Operation::Write, topic) {
         return refused("WRITE on the dead-letter topic");
-    } else if !topic.is_empty()
-        && image.topics.by_name(topic).is_none()
-        && is_denied(Operation::Create, ResourceType::Topic, topic)
-    {
+    } else if !topic.is_empty() && image.topics.by_name(topic).is_none() && !may_create(access, topic) {
         return refused("CREATE on the dead-letter topic, which does not exist");
     }
     // A concurrent request may name the topic, so copying is checked also without one.
     let is_on = |value: &str| value.eq_ignore_ascii_case("true");
     let copies = is_on(after(COPIES)) && !(topic.is_empty() && is_on(before(COPIES)));
     // Only a broker can ask for a group's state, and the one that has forwarded the request has done so.
-    match copies && !context.is_forwarded && reads_denied_topic(broker, &image, access, name).await? {
-        true => refused("READ on a topic of the group, whose records the dead letters would copy"),
+    match copies && !context.is_forwarded && reads_forbidden_topic(broker, &image, access, name).await? {
+        true => refused("READ on each topic of the group, whose records the dead letters would copy"),
         false => Ok(()),
     }
 }
@@ -109,17 +101,24 @@ fn parsed(value: &str) -> &str {
     value.trim_matches(|it: char| it <= ' ')
 }
 
-async fn reads_denied_topic(
+/// A grant on the cluster covers every topic that no ACL denies.
+fn may_create(access: Access<'_>, topic: &str) -> bool {
+    let has_general_grant = access.quiet().allows_cluster(Operation::Create)
+        && !access.is_denied(Operation::Create, ResourceType::Topic, topic);
+    has_general_grant || access.allows_topic(Operation::Create, topic)
+}
+
+/// Returns whether the group has state in a topic that the sender may not read.
+async fn reads_forbidden_topic(
     broker: &Broker,
     image: &MetadataImage,
     access: Access<'_>,
     group: &Str,
 ) -> Result<bool, (ErrorCode, String)> {
-    let denied =
-        image.topics.iter().filter(|it| access.is_denied(Operation::Read, ResourceType::Topic, &it.name));
-    let denied: StartOffsets =
-        denied.map(|it| (it.id, it.partitions.keys().map(|index| (*index, -1)).collect())).collect();
-    if denied.is_empty() || image.topics.by_name(SHARE_GROUP_STATE).is_none() {
+    let forbidden = image.topics.iter().filter(|it| !access.quiet().allows_topic(Operation::Read, &it.name));
+    let forbidden: StartOffsets =
+        forbidden.map(|it| (it.id, it.partitions.keys().map(|index| (*index, -1)).collect())).collect();
+    if forbidden.is_empty() || image.topics.by_name(SHARE_GROUP_STATE).is_none() {
         return Ok(false);
     }
     let unknown = |remedy| {
@@ -128,7 +127,7 @@ async fn reads_denied_topic(
     if !broker.context.config.roles.broker {
         return Err(unknown("send the request to a broker"));
     }
-    let summaries = broker.share_groups.summaries(group, &denied).await;
+    let summaries = broker.share_groups.summaries(group, &forbidden).await;
     let summaries: Result<Vec<_>, _> = summaries.into_values().collect();
     Ok(summaries
         .map_err(|_| unknown("try again"))?
