@@ -174,12 +174,21 @@ async fn status(config: Config, format: Format) -> Result<()> {
     if let Some(path) = inspector.missing_directory() {
         warning!("{path} does not exist or is not mounted, so a run would copy everything into new tables");
     }
-    let states: Vec<_> =
-        stream::iter(&topics).map(|it| inspector.status(it)).buffered(CONCURRENT_LOADS).collect().await;
+    let stops = inspector.stops().await.inspect_err(|text| warning!("{text}")).unwrap_or_default();
+    let states: Vec<_> = stream::iter(&topics)
+        .map(|it| inspector.status(it, stops.get(&**it)))
+        .buffered(CONCURRENT_LOADS)
+        .collect()
+        .await;
     for (topic, state) in topics.iter().zip(states) {
         let Some(state) = failures.check(topic, state) else { continue };
         state.warning.iter().for_each(|text| warning!("{topic}: {text}"));
         let applies = failures.check(topic, state.problem.map_or(Ok(()), Err));
+        if let Some(stop) = state.stop.filter(|_| applies.is_some()) {
+            let (at, cause) = (Timestamp(stop.at_ms), stop.cause);
+            let text = format!("the writer's attempt at {at} has stopped the table: {cause}");
+            failures.check(topic, Err::<(), _>(Error::Permanent(text)));
+        }
         for it in state.partitions {
             if let (Some(()), lost @ 1..) = (applies, it.skipped_offsets) {
                 warning!("{topic}-{}: {lost} offsets were deleted before they were copied", it.partition);
@@ -255,6 +264,6 @@ async fn adopt(
     let before = plan.before.clone();
     inspector.adopt(plan).await?;
     let done = if restart == Restart::Rows { "corrected the offsets of" } else { "adopted" };
-    note!("{done} {topic}; restart `ottla iceberg run` if the table has stopped");
+    note!("{done} {topic}; a running `ottla iceberg run` continues the table within 30 s");
     Ok(before.map(|it| inspector.into_config_up_to(&it)).transpose()?)
 }

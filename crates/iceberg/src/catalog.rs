@@ -14,6 +14,9 @@ use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::files::Files;
 
+/// The size of a table's metadata beyond which snapshots expire early.
+pub const METADATA_BYTES_MAX: usize = http::RESPONSE_BYTES_MAX as usize / 4;
+
 /// The tables of one namespace, and their files.
 pub struct Catalog {
     pub files: Arc<Files>,
@@ -30,6 +33,16 @@ pub struct Version {
     pub metadata: TableMetadata,
     /// The number of its file in a directory catalog.
     number: u64,
+    /// The size of its file, or of the response.
+    bytes: usize,
+}
+
+impl Version {
+    /// Returns the size of the snapshots that must expire early, so that the table stays loadable. It includes a
+    /// reserve, because each expiry reads the manifest lists of all snapshots.
+    pub fn excess_bytes(&self) -> usize {
+        if self.bytes > METADATA_BYTES_MAX { self.bytes - METADATA_BYTES_MAX / 4 * 3 } else { 0 }
+    }
 }
 
 impl Catalog {
@@ -53,6 +66,8 @@ impl Catalog {
     }
 
     /// Returns the current version, or `None` if the catalog states that it has no such table. Changes nothing.
+    ///
+    /// [`Error::NotFound`] usually means the same, but proves nothing.
     pub async fn load(&self, table: &str) -> Result<Option<Version>> {
         match &self.kind {
             Kind::Directory(it) => it.load(table).await,
@@ -62,11 +77,7 @@ impl Catalog {
 
     /// Returns the current version of a table that has existed, and completes a commit that was interrupted.
     pub async fn reload(&self, table: &str) -> Result<Version> {
-        let version = self.load(table).await?.ok_or_else(|| {
-            Error::Permanent(format!(
-                "the table {table} no longer exists; a restart copies the topic to a new one"
-            ))
-        })?;
+        let version = self.load(table).await?.ok_or_else(|| Error::Dropped(table.to_owned()))?;
         if let Kind::Directory(it) = &self.kind {
             it.update_hint(table, version.number).await?;
         }

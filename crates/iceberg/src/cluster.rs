@@ -16,8 +16,6 @@ use ottla_tables::{Offsets, Source};
 
 use crate::error::{Error, Result};
 
-/// The group whose offsets show the lag to other tools. They are never read.
-const GROUP: &str = "ottla-iceberg";
 /// The time after which an outage of the brokers is reported.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -166,22 +164,5 @@ impl Cluster {
         let ends = self.offsets(topic, OffsetSpec::Latest).await?;
         ends.iter().try_for_each(|(partition, end)| offsets.check_end(*partition, *end))?;
         Ok(ends)
-    }
-
-    /// Commits a table's offsets to the group.
-    pub async fn show_lag(&self, offsets: &Offsets) -> Result<(), String> {
-        let mut all = BTreeMap::new();
-        for (partition, position) in &offsets.positions {
-            all.insert(
-                TopicPartition::new(offsets.source.topic.as_str(), *partition),
-                Offset(position.offset).into(),
-            );
-        }
-        let committed = tokio::time::timeout(TIMEOUT, self.admin.commit_offsets(GROUP, &all)).await;
-        let committed = committed
-            .map_or_else(|_| Err("timed out".to_owned()), |it| it.map_err(|error| error.to_string()));
-        committed.map_err(|cause| {
-            format!("cannot commit offsets to the group {GROUP}, which only shows the lag: {cause}")
-        })
     }
 }

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::config::{Config, Mode};
 use crate::decoder::{Decoder, Registry};
 use crate::error::{Error, Result};
+use crate::group::Group;
 use crate::memory::Memory;
 use crate::monitor::Monitor;
 use crate::reader::Turns;
@@ -26,6 +27,7 @@ pub(crate) struct Context {
     pub config: Config,
     pub until: Until,
     pub cluster: Cluster,
+    pub group: Group,
     pub catalog: Arc<Catalog>,
     pub registry: Option<Arc<Registry>>,
     pub memory: Arc<Memory>,

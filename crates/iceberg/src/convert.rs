@@ -140,9 +140,13 @@ impl<'a> Converter<'a> {
             format_args!("the record at offset {} of partition {}", record.offset(), record.partition());
         let consequence = match self.config.on_invalid {
             InvalidAction::Stop => {
-                return Err(Error::Permanent(format!(
-                    "{place} is invalid: {cause}; to continue past it, set invalid.record.action to keep or drop"
-                )));
+                let is_confidential = self.config.mode == Mode::LatestSchema
+                    || self.decoder.as_ref().is_some_and(|it| it.frame(record).is_some());
+                return Err(Error::InvalidRecord {
+                    place: place.to_string(),
+                    cause: cause.to_string(),
+                    is_confidential,
+                });
             }
             InvalidAction::Drop => "dropped",
             InvalidAction::Keep => {

@@ -16,10 +16,29 @@ pub enum Error {
     /// The registry, the store or the catalog does not work now. The step is repeated without end.
     #[error("{0}")]
     Outage(String),
-    /// A repetition would fail too, so the table stops.
+    /// A repetition would fail too, until an operator acts. The table stops.
     #[error("{0}")]
     Permanent(String),
-    /// A server has refused a request. The table stops, but tries again, because that may be corrected.
+    /// A record is invalid, and the config demands a stop.
+    #[error("{place} is invalid: {cause}; to continue past it, set invalid.record.action to keep or drop")]
+    InvalidRecord {
+        /// The record's partition and offset.
+        place: String,
+        /// Why it is invalid.
+        cause: String,
+        /// Whether the cause may quote the record.
+        is_confidential: bool,
+    },
+    /// The catalog states that a table which has existed is gone.
+    #[error("the table {0} no longer exists; a restart copies the topic to a new one")]
+    Dropped(String),
+    /// The catalog has not found a table, but does not state that it is missing in the way that Java's does.
+    #[error("{0}")]
+    NotFound(String),
+    /// The catalog has another table under the name.
+    #[error("the table has been replaced by another of the same name")]
+    Replaced,
+    /// A server has refused a request. The table stops, but that may end by itself.
     #[error("{0}")]
     Refused(String),
     /// A config cannot be used.
@@ -35,13 +54,30 @@ impl Error {
         use ottla_client::Error::{Authentication, Invalid};
         match self {
             Self::Changed(_) | Self::Outage(_) => false,
-            Self::Permanent(_) | Self::Refused(_) | Self::Config(_) => true,
+            Self::Permanent(_) | Self::InvalidRecord { .. } | Self::Replaced | Self::Config(_) => true,
+            Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_) => true,
             // A login that has worked fails while an identity provider is down. A consumer whose topic has been created
             // again has no position, and the next step finds the cause.
             Self::Client(Authentication { .. } | Invalid(_)) => false,
             Self::Client(error) => {
                 !error.is_retriable() && error.code() != Some(ErrorCode::UnknownServerError)
             }
+        }
+    }
+
+    /// Returns whether a server's next response may be another one, although no operator has acted.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_))
+    }
+
+    /// Returns the text for those who may not read the topic.
+    pub(crate) fn without_records(&self) -> String {
+        match self.clone() {
+            Self::InvalidRecord { place, is_confidential: true, .. } => {
+                let cause = "the writer's log has the cause".to_owned();
+                Self::InvalidRecord { place, cause, is_confidential: false }.to_string()
+            }
+            error => error.to_string(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Compares tables with their topics, and sets their offsets. Outages are reported, not waited for.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_client::Admin;
@@ -10,11 +11,12 @@ use crate::cluster::{Cluster, Topic};
 use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::group::{Group, Stop};
 use crate::memory::Memory;
 use crate::open::stored_offsets;
 use crate::system::Retries;
 use crate::table::Table;
-use crate::{position, snapshots};
+use crate::{last_rows, position, snapshots};
 
 const ADOPT_ATTEMPTS: usize = 5;
 
@@ -22,6 +24,7 @@ const ADOPT_ATTEMPTS: usize = 5;
 pub struct Inspector {
     config: Config,
     cluster: Cluster,
+    group: Group,
     catalog: Arc<Catalog>,
 }
 
@@ -35,6 +38,8 @@ pub struct TableStatus {
     pub last_commit_ms: Option<i64>,
     /// The reason why a run stops the table. The lag is then unknown.
     pub problem: Option<Error>,
+    /// The reason why a writer has stopped the table, if only a writer can find it.
+    pub stop: Option<Stop>,
     /// What could not be checked.
     pub warning: Option<String>,
 }
@@ -77,7 +82,8 @@ impl Inspector {
     /// Prepares the catalog, without sending a request.
     pub fn new(config: Config, admin: Admin) -> Result<Self> {
         let catalog = Arc::new(Catalog::new(&config, Files::open(&config.store)?)?);
-        Ok(Self { cluster: Cluster::new(admin, &config.client), catalog, config })
+        let group = Group::new(admin.clone(), &config);
+        Ok(Self { cluster: Cluster::new(admin, &config.client), group, catalog, config })
     }
 
     /// Returns the names of the topics to copy, with those that the config names and the ACLs hide.
@@ -104,18 +110,29 @@ impl Inspector {
         })
     }
 
-    /// Returns the state of one of the [topics](Self::topics). Changes nothing.
-    pub async fn status(&self, name: &str) -> Result<TableStatus> {
+    /// Returns the stops that writers have stored, by topic, or a warning.
+    pub async fn stops(&self) -> Result<BTreeMap<String, Stop>, String> {
+        self.group.stops().await
+    }
+
+    /// Returns the state of one of the [topics](Self::topics), for which a writer may have stored a `stop`. Changes
+    /// nothing.
+    pub async fn status(&self, name: &str, stop: Option<&Stop>) -> Result<TableStatus> {
         let topic = self.topic(name)?;
-        let version = match self.missing_directory() {
-            Some(_) => None,
-            None => self.catalog.load(&table_name(name)).await?,
+        let loaded = match self.missing_directory() {
+            Some(_) => Ok(None),
+            None => self.catalog.load(&table_name(name)).await,
+        };
+        let (version, warning) = match loaded {
+            Err(Error::NotFound(text)) => (None, Some(format!("{text}; a run tries to create the table"))),
+            loaded => (loaded?, None),
         };
         let offsets = match version.as_ref().map_or(Ok(None), |it| stored_offsets(&it.metadata, name))? {
             Some(offsets) => offsets,
             None => self.cluster.earliest(&topic).await?,
         };
-        let mut status = self.compare(&topic, &offsets).await?;
+        let stop = stop.filter(|it| !it.is_over(&offsets)).cloned();
+        let mut status = TableStatus { stop, warning, ..self.compare(&topic, &offsets).await? };
         let Some(version) = version else { return Ok(status) };
         if status.problem.is_some() {
             // The repair has to precede an adoption.
@@ -164,12 +181,13 @@ impl Inspector {
             partitions: self.cluster.last_stable_offsets(topic).await?.into_iter().map(status).collect(),
             last_commit_ms: offsets.committed_ms,
             problem: self.cluster.check(topic, offsets).await.err(),
+            stop: None,
             warning: None,
         })
     }
 
     /// Plans that a table takes the current ids of its topic, or with [`Restart::Rows`] the offsets of its rows. Fails
-    /// if kept offsets are past the topic's end.
+    /// if kept offsets are past the topic's end, or if the topic has other records before them.
     pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
         let (topics, topic) = (self.topics().await?, self.topic(name)?);
         if !topics.contains(&name.into()) {
@@ -227,9 +245,15 @@ impl Inspector {
             (after, warning) = position::actual(access, &version.metadata, &topic, &stored).await?;
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
-        let status = TableStatus { warning, ..self.compare(&topic, &after).await? };
+        let mut status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // The rows may be those of an earlier topic. The next run then asks for an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
+        if let Some(before) =
+            before.as_ref().filter(|it| restart == Restart::Kept && it.source != topic.source)
+        {
+            let access = (&*self.catalog.files, &self.cluster);
+            status.warning = last_rows::check(access, &version.metadata, &topic, before).await?;
+        }
         let stored_ms = before.as_ref().and_then(|it| it.committed_ms);
         let is_restored = matches!(&history, History::EndsAt(it) if it.committed_ms > stored_ms);
         let rolled_back = version.metadata.anchor().map(|(id, _)| id).filter(|_| !is_restored);

@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `config`, `error`, `system` | the file that users write; outages and permanent errors; the clock and randomness |
 //! | `files`, `catalog` | the stores behind a table's URLs; a directory or a REST catalog |
-//! | `data_file`, `snapshots` | Parquet; manifest lists, the merging of manifests, and expiry |
+//! | `data_file`, `rows`, `snapshots` | writing and reading Parquet; manifest lists, the merging of manifests, and expiry |
 //! | `memory`, `table` | `iceberg.buffer.bytes`; one table's uncommitted rows and files, and their commit |
 //! | `cluster`, `reader`, `decoder` | topics and offsets; a table's turn at a consumer; its records' schemas |
-//! | `position` | where a table's rows end after another tool's rollback |
+//! | `position`, `last_rows` | where a table's rows end after another tool's rollback; whether a topic has those rows |
+//! | `group` | the lag and the stops, for other tools and for `status` |
 //! | `monitor`, `context` | the metrics; what all tables share |
 //! | `open`, `convert`, `worker`, `run` | the start of a table; records to rows; the loop of a table; all tables |
 //! | `inspect` | `status`, `adopt` and `repair` |
@@ -25,12 +26,15 @@ mod data_file;
 mod decoder;
 mod error;
 mod files;
+mod group;
 mod inspect;
+mod last_rows;
 mod memory;
 mod monitor;
 mod open;
 mod position;
 mod reader;
+mod rows;
 mod run;
 mod snapshots;
 mod system;
@@ -40,6 +44,7 @@ mod worker;
 pub use config::Config;
 pub use context::Until;
 pub use error::{Error, Result};
+pub use group::Stop;
 pub use inspect::{AdoptPlan, Inspector, PartitionStatus, Restart, TableStatus};
 pub use monitor::Monitor;
 pub use run::run;

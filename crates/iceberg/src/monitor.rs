@@ -33,8 +33,8 @@ pub(crate) struct TopicState {
     pub skipped_offsets: i64,
     pub has_changes: bool,
     pub is_stopped: bool,
-    /// The refusal that a table waits out, if it has not worked since the start.
-    pub first_refusal: Option<String>,
+    /// The cause of a stop that probably needs an operator. The table still tries again.
+    pub lasting_stop: Option<String>,
 }
 
 impl Monitor {

@@ -32,10 +32,18 @@ pub fn stored_offsets(table: &TableMetadata, topic: &str) -> Result<Option<Offse
 }
 
 /// Returns the table, or `None` if its partition columns are unknown because the topic has no records.
-pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
+///
+/// `has_existed` is set once this process has seen the table. From then on, it is not created again.
+pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> Result<Option<Table>> {
     let Context { catalog, cluster, config, .. } = context;
     let name = table_name(&topic.source.topic);
-    let version = if catalog.load(&name).await?.is_some() {
+    *has_existed = *has_existed
+        || match catalog.load(&name).await {
+            // The creation shows whether the table exists.
+            Err(Error::NotFound(_)) => false,
+            loaded => loaded?.is_some(),
+        };
+    let version = if *has_existed {
         catalog.reload(&name).await?
     } else {
         let earliest = cluster.earliest(topic).await?;
@@ -46,8 +54,13 @@ pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
         }
         let new = NewTable::new(schema, &config.of_topic(&topic.source.topic).partitioning, &earliest);
         let new = new.map_err(|cause| Error::Permanent(format!("iceberg.partition.spec: {cause}")))?;
-        let version = catalog.create(&name, &new).await?;
-        info!(table = name, "created the table");
+        let version = match catalog.create(&name, &new).await {
+            Err(conflict @ Error::Changed(_)) => catalog.load(&name).await?.ok_or_else(|| {
+                Error::Refused(format!("{conflict}, although the catalog does not return the table"))
+            })?,
+            created => created.inspect(|_| info!(table = name, "created the table"))?,
+        };
+        *has_existed = true;
         version
     };
     let mut offsets = match stored_offsets(&version.metadata, &topic.source.topic)? {

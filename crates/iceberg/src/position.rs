@@ -5,22 +5,21 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_tables::{Commit, History, Layout, Offsets, Past, TableMetadata};
-use parquet::column::reader::ColumnReader;
+
 use parquet::errors::ParquetError;
-use parquet::file::reader::{FileReader, SerializedFileReader};
+
 use tracing::warn;
 
 use crate::catalog::Catalog;
 use crate::cluster::{ByPartition, Cluster, Topic};
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::snapshots::read_list;
+use crate::rows::{self, DataFile};
 use crate::system::blocking;
 
 /// The warning for [`History::Unknown`].
 pub const UNVERIFIED: &str = "cannot rule out a rollback of the table: the writer's last snapshot has expired, and the \
                               metadata files that had it are gone or compressed";
-const ROWS_AT_ONCE: usize = 8192;
 
 type Found = BTreeMap<i32, Rows>;
 
@@ -56,13 +55,28 @@ pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
     let Some(mut past) = Past::of(table) else { return Ok(History::of(table)?) };
     for url in past.urls() {
         // Another tool may delete, move or compress a version, and that must not stop the table.
-        let file = if files.locate(url).is_ok() { files.find(url).await? } else { None };
+        let file = if files.locate(url).is_ok() { find_version(files, table, url).await? } else { None };
         let earlier = file.and_then(|it| TableMetadata::parse(serde_json::from_slice(&it).ok()?).ok());
         if earlier.is_none_or(|it| !past.add(&it)) {
             break;
         }
     }
     Ok(past.history()?)
+}
+
+/// Returns an earlier version of a table, or `None` if it is gone.
+///
+/// S3 denies a missing key to a caller that may not list. So a denial counts as an absence if it recurs after the store
+/// has served a current file of the table.
+async fn find_version(files: &Files, table: &TableMetadata, url: &str) -> Result<Option<Bytes>> {
+    match (files.find(url).await, table.current_snapshot()) {
+        (Err(Error::Refused(_)), Some(snapshot)) => files.get(&snapshot.manifest_list).await?,
+        (found, _) => return found,
+    };
+    match files.find(url).await {
+        Err(Error::Refused(_)) => Ok(None),
+        found => found,
+    }
 }
 
 /// Checks that the rows end at the `stored` offsets, and returns the history. Only a table whose snapshots have expired
@@ -112,13 +126,14 @@ pub async fn is_ahead(
 }
 
 /// Stores in a table that its rows do not end at its offsets, or withdraws that. The snapshots that show it may expire.
-pub async fn record(catalog: &Catalog, name: &str) -> Result<()> {
-    let Some(version) = catalog.load(name).await? else { return Ok(()) };
+/// Returns whether the rows end elsewhere.
+pub async fn record(catalog: &Catalog, name: &str) -> Result<bool> {
+    let Some(version) = catalog.load(name).await? else { return Ok(false) };
     let history = history(&catalog.files, &version.metadata).await?;
     if history != History::Unknown && !history.is_noted_in(&version.metadata) {
         catalog.commit(name, &version, &Commit::Finding(&history)).await?;
     }
-    Ok(())
+    Ok(history.differs())
 }
 
 /// Returns the offsets at which the rows end, and a warning if earlier records may be missing too.
@@ -230,19 +245,18 @@ async fn find_rows(
     scan: Scan,
 ) -> Result<Found> {
     let mut found = Found::new();
-    let Some(snapshot) = table.current_snapshot().filter(|_| !ranges.is_empty()) else { return Ok(found) };
+    if ranges.is_empty() || table.current_snapshot().is_none() {
+        return Ok(found);
+    }
     let ids = Layout::of(table)?.position_ids();
-    for manifest in read_list(files, snapshot).await?.iter().filter(|it| it.has_data_after(after)) {
-        let listed = manifest.data_files(&files.get(&manifest.path).await?, ids[1], after);
-        for (url, offsets) in listed.map_err(|cause| Error::damaged(&manifest.path, cause))? {
-            if ranges.values().any(|it| it.start <= *offsets.end() && *offsets.start() < it.end) {
-                let (file, wanted) = (files.get(&url).await?, ranges.clone());
-                let read = blocking(move || read_rows(file, ids, &wanted)).await;
-                for (partition, rows) in read.map_err(|cause| Error::damaged(&url, cause))? {
-                    found.entry(partition).or_default().add(rows);
-                    if scan == Scan::Last {
-                        ranges.entry(partition).and_modify(|it| it.start = rows.next);
-                    }
+    for (url, offsets) in rows::data_files(files, table, after).await? {
+        if ranges.values().any(|it| it.start <= *offsets.end() && *offsets.start() < it.end) {
+            let (file, wanted) = (files.get(&url).await?, ranges.clone());
+            let read = blocking(move || count_rows(file, ids, &wanted)).await;
+            for (partition, rows) in read.map_err(|cause| Error::damaged(&url, cause))? {
+                found.entry(partition).or_default().add(rows);
+                if scan == Scan::Last {
+                    ranges.entry(partition).and_modify(|it| it.start = rows.next);
                 }
             }
         }
@@ -250,44 +264,13 @@ async fn find_rows(
     Ok(found)
 }
 
-/// Returns the rows of a Parquet file in each of the `ranges`. `ids` are those of the two columns.
-fn read_rows(file: Bytes, ids: [i32; 2], ranges: &BTreeMap<i32, Range<i64>>) -> Result<Found, ParquetError> {
-    let (reader, mut found) = (SerializedFileReader::new(file)?, Found::new());
-    let malformed = || ParquetError::General("it lacks kafka_partition or kafka_offset".into());
-    let columns = reader.metadata().file_metadata().schema_descr().columns();
-    let [partition, offset] = ids.map(|id| {
-        columns.iter().position(|it| {
-            it.self_type().get_basic_info().has_id() && it.self_type().get_basic_info().id() == id
-        })
-    });
-    let (partition, offset) = partition.zip(offset).ok_or_else(malformed)?;
-    for index in 0..reader.num_row_groups() {
-        let group = reader.get_row_group(index)?;
-        let (ColumnReader::Int32ColumnReader(mut first), ColumnReader::Int64ColumnReader(mut second)) =
-            (group.get_column_reader(partition)?, group.get_column_reader(offset)?)
-        else {
-            return Err(malformed());
-        };
-        loop {
-            let (mut partitions, mut offsets, mut levels) = (Vec::new(), Vec::new(), Vec::new());
-            let (rows, ..) = first.read_records(ROWS_AT_ONCE, Some(&mut levels), None, &mut partitions)?;
-            second.read_records(ROWS_AT_ONCE, Some(&mut levels), None, &mut offsets)?;
-            if rows == 0 {
-                break;
-            } else if (partitions.len(), offsets.len()) != (rows, rows) {
-                return Err(malformed());
-            }
-            let rows = partitions.into_iter().zip(offsets);
-            for (partition, offset) in
-                rows.filter(|it| ranges.get(&it.0).is_some_and(|range| range.contains(&it.1)))
-            {
-                found.entry(partition).or_default().add(Rows {
-                    next: offset + 1,
-                    count: 1,
-                    sum: offset.into(),
-                });
-            }
+/// Returns the rows of a Parquet file in each of the `ranges`.
+fn count_rows(file: Bytes, ids: [i32; 2], ranges: &BTreeMap<i32, Range<i64>>) -> Result<Found, ParquetError> {
+    let mut found = Found::new();
+    DataFile::open(file)?.for_each_position(ids, |partition, offset, _| {
+        if ranges.get(&partition).is_some_and(|range| range.contains(&offset)) {
+            found.entry(partition).or_default().add(Rows { next: offset + 1, count: 1, sum: offset.into() });
         }
-    }
+    })?;
     Ok(found)
 }

@@ -24,6 +24,7 @@ use crate::context::{Context, Until};
 use crate::decoder::Registry;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::group::Group;
 use crate::memory::Memory;
 use crate::monitor::Monitor;
 use crate::system::Retries;
@@ -50,9 +51,11 @@ pub fn run(
 }
 
 async fn copy_all(config: Config, until: Until, monitor: Monitor, shutdown: BoxFuture<'_, ()>) -> Result<()> {
+    let admin = Admin::new(&config.client)?;
     let context = Arc::new(Context {
         until,
-        cluster: Cluster::new(Admin::new(&config.client)?, &config.client),
+        group: Group::new(admin.clone(), &config),
+        cluster: Cluster::new(admin, &config.client),
         catalog: Arc::new(Catalog::new(&config, Files::open(&config.store)?)?),
         registry: RegistryClient::from_config(&config.client)?.map(Registry::new),
         memory: Memory::new(config.buffer_bytes),
@@ -118,12 +121,12 @@ impl Tables {
                 Ok(()) => return Ok(()),
                 Err(_) => {}
             }
-            // Tables that have never worked probably have a wrong config, which a supervisor should see.
-            let refused = Vec::from_iter(
-                self.started.iter().filter_map(|it| context.monitor.of(it).first_refusal.clone()),
+            // No table is likely to continue by itself, which a supervisor should see.
+            let causes = Vec::from_iter(
+                self.started.iter().filter_map(|it| context.monitor.of(it).lasting_stop.clone()),
             );
-            if !refused.is_empty() && refused.len() == self.tasks.len() {
-                return Err(Error::Permanent([&self.failures[..], &refused].concat().join("\n")));
+            if !causes.is_empty() && causes.len() == self.tasks.len() {
+                return Err(Error::Permanent([&self.failures[..], &causes].concat().join("\n")));
             }
             if context.until == Until::Stopped {
                 self.start_new(&internal)?;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use ottla_tables::{
     Append, Commit, Expiry, Layout, Manifest, ManifestWriter, OWN_MANIFEST_PREFIX, Offsets, Snapshot,
-    TableMetadata, expired_snapshots, unused_schemas,
+    TableMetadata, excess_snapshots, expired_snapshots, unused_schemas,
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
-use crate::catalog::{Catalog, Version};
+use crate::catalog::{Catalog, METADATA_BYTES_MAX, Version};
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::system::{now_ms, uuid};
@@ -63,10 +63,21 @@ pub async fn append(
     catalog.commit(table, base, &Commit::Append { append, manifest_list, listed: &manifests, offsets }).await
 }
 
-/// Removes the snapshots that are too old, and then deletes the manifests and lists that only they have used.
+/// Removes the snapshots that are too old or too many, and then deletes the manifests and lists that only they have
+/// used.
 pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms: i64) -> Result<()> {
-    let now_ms = now_ms();
-    let (expired, files) = (expired_snapshots(&base.metadata, now_ms, retention_ms), &catalog.files);
+    let (now_ms, files) = (now_ms(), &catalog.files);
+    let by_age = |table: &TableMetadata| expired_snapshots(table, now_ms, retention_ms);
+    let removable = |table: &TableMetadata| &by_age(table) | &excess_snapshots(table, base.excess_bytes());
+    let expired = removable(&base.metadata);
+    if let early @ 1.. = expired.len() - by_age(&base.metadata).len() {
+        warn!(
+            table,
+            "expiring {early} snapshots before their retention ends, because the table's metadata exceeds {} MiB; raise \
+             iceberg.target.lag.ms or lower iceberg.snapshot.retention.ms",
+            METADATA_BYTES_MAX >> 20
+        );
+    }
     if expired.is_empty() {
         remove_schemas(catalog, table, base).await;
         return Ok(());
@@ -81,7 +92,7 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms
     }
     // A REST catalog cannot be asked to fail if a tag has been added, so the time for that is kept short.
     let latest = catalog.reload(table).await?;
-    if !expired.is_subset(&expired_snapshots(&latest.metadata, now_ms, retention_ms)) {
+    if !expired.is_subset(&removable(&latest.metadata)) {
         return Err(Error::Changed("another tool has changed the snapshots".into()));
     }
     let committed = catalog.commit(table, &latest, &Commit::Expire(&expired)).await.map(drop);

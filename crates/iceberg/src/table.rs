@@ -201,6 +201,9 @@ impl Table {
     /// Takes a newer version as the base. Fails with [`Error::Changed`] if the pending rows must be read again.
     async fn rebase(&mut self, version: Version) -> Result<()> {
         let (base, current) = (&self.version.metadata, &version.metadata);
+        if base.uuid != current.uuid {
+            return Err(Error::Replaced);
+        }
         let is_same = base.current_snapshot() == current.current_snapshot()
             && base.json()["properties"] == current.json()["properties"];
         let history = if is_same {
@@ -326,6 +329,11 @@ impl Table {
             }
         }
         Plan::new(shape, &self.layout).map(Ok).map_err(|cause| Error::Changed(cause.0))
+    }
+
+    /// Returns whether the metadata is so large that snapshots must expire early.
+    pub fn is_oversized(&self) -> bool {
+        self.version.excess_bytes() > 0
     }
 
     pub async fn expire(&self, retention_ms: i64) -> Result<()> {

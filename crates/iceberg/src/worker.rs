@@ -28,50 +28,53 @@ const REST_MAX: Duration = Duration::from_secs(30);
 /// How often expiry runs within `snapshot.retention.ms`. It reads the manifest lists of all snapshots.
 const EXPIRIES_PER_RETENTION: u32 = 4;
 
-/// The time after which a request that a server has refused is repeated.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+/// The time after which a table that has stopped tries again.
+const STOP_PAUSE: Duration = Duration::from_secs(30);
 /// The age at which a table without pending rows is reloaded: before new rows, and at the least while it has none.
 const FRESH: Duration = Duration::from_millis(500);
 const QUIET_RELOAD_MIN: Duration = Duration::from_secs(10);
 
-/// Copies a topic until the run ends. After a permanent error, commits the rows before it if it can, and returns it.
+/// Copies a topic until the run ends.
+///
+/// After a permanent error it commits the rows before it if it can, and stops the table. A run with an end then returns
+/// the error. Any other run tries again after a pause, because the error may have come from one wrong response.
 pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
     let (mut worker, mut table) = (Worker::new(context, name), None);
     loop {
         let stepped = worker.step(&mut table).await;
         worker.publish(table.as_ref());
-        let error = match stepped {
+        let cause = match stepped {
             Ok(Continue(())) => {
-                table.iter().for_each(|it| worker.note_recovery(it));
+                worker.note_progress(table.as_ref()).await;
                 continue;
             }
-            Ok(Break(())) => return worker.failure.map_or(Ok(()), Err),
-            Err(error) => error,
+            Ok(Break(())) if worker.failure.is_none() => {
+                worker.remove_stored_stop(table.as_ref()).await;
+                return Ok(());
+            }
+            Ok(Break(())) => worker.failure.take(),
+            Err(error) => worker.handle(error).await,
         };
-        worker.reader = Reader::default();
-        worker.converter.clear();
-        if matches!(&error, Error::Client(it) if it.code() == Some(ErrorCode::OffsetOutOfRange)) {
-            worker.must_check_range = true;
-            worker.retries.failed(Some(name), &Error::Changed(error.to_string())).await;
-        } else if !error.is_permanent() {
-            worker.retries.failed(Some(name), &error).await;
-        } else if matches!(error, Error::Refused(_)) && worker.may_wait() {
-            worker.await_permission(table.as_ref(), &error).await;
-        } else if let Some(first) = worker.failure {
-            if first.to_string() != error.to_string() {
-                warn!(topic = &**name, "cannot commit the records before the error: {error}");
-            }
-            return Err(first);
-        } else {
-            error!(topic = &**name, "stopping the table: {error}");
-            if let Error::Permanent(_) = error
-                && let Err(cause) = position::record(&context.catalog, &table_name(name)).await
-            {
-                debug!(topic = &**name, "cannot record the table's state: {cause}");
-            }
-            worker.failure = Some(error);
+        let Some(cause) = cause else { continue };
+        worker.stop(table.as_ref(), &cause).await;
+        if !worker.may_wait() {
+            return Err(cause);
+        }
+        let _ = tokio::time::timeout(stop_pause(), context.shutdown.subscribe().wait_for(|it| *it)).await;
+        if matches!(cause, Error::Replaced) {
+            table = None;
         }
     }
+}
+
+/// The state of a table that has stopped, until it has worked again.
+struct Stopped {
+    /// The sum of the committed positions, or -1 without a table.
+    at: i64,
+    /// Whether the table has yet to be reloaded in this attempt. An operator may have repaired or adopted it.
+    must_reload: bool,
+    /// Whether the last attempt has found no table.
+    was_dropped: bool,
 }
 
 struct Worker<'a> {
@@ -90,9 +93,13 @@ struct Worker<'a> {
     rests_until: Instant,
     /// When the metadata last had the topic, or `None` after its absence has been logged.
     last_seen: Option<Instant>,
+    /// The error for which the table stops once the rows before it are committed.
     failure: Option<Error>,
-    /// The sum of the positions at a refusal that the table has not got past.
-    refused_at: Option<i64>,
+    stopped: Option<Stopped>,
+    /// Whether this process or an earlier one may have stored a stop in the group.
+    may_have_stored_stop: bool,
+    /// Whether this process has seen the table.
+    has_existed: bool,
     /// Whether the table has committed, or has had nothing to copy.
     has_worked: bool,
     retries: Retries,
@@ -115,7 +122,9 @@ impl<'a> Worker<'a> {
             rests_until: Instant::now(),
             last_seen: Some(Instant::now()),
             failure: None,
-            refused_at: None,
+            stopped: None,
+            may_have_stored_stop: true,
+            has_existed: false,
             has_worked: false,
             retries: Retries::default(),
             group_warning: Warned::default(),
@@ -130,13 +139,20 @@ impl<'a> Worker<'a> {
         if is_ending {
             self.reader = Reader::default();
         }
+        if let (Some(table), Some(stopped)) = (&mut *table, &mut self.stopped)
+            && stopped.must_reload
+            && !is_ending
+        {
+            context.interruptible(table.reload()).await?;
+            (stopped.at, stopped.must_reload) = (sum(&table.committed), false);
+        }
         if let Some(table) = table.as_mut().filter(|it| it.has_changes()) {
             // The rows of a deleted topic exist nowhere else.
             if is_ending
                 || table.is_committing()
                 || self.last_commit.elapsed() >= self.target_lag
                 || self.last_seen.is_none()
-                || self.refused_at.is_some()
+                || self.stopped.is_some()
             {
                 self.commit(table).await?;
             }
@@ -161,38 +177,103 @@ impl<'a> Worker<'a> {
         }
     }
 
-    fn may_wait(&self) -> bool {
-        self.context.until == Until::Stopped && self.failure.is_none() && !*self.context.shutdown.borrow()
+    /// Waits out an error that is not permanent. Returns the cause if the table must stop now.
+    async fn handle(&mut self, error: Error) -> Option<Error> {
+        self.reader = Reader::default();
+        self.converter.clear();
+        if matches!(&error, Error::Client(it) if it.code() == Some(ErrorCode::OffsetOutOfRange)) {
+            self.must_check_range = true;
+            self.retries.failed(Some(self.name), &Error::Changed(error.to_string())).await;
+        } else if !error.is_permanent() {
+            self.retries.failed(Some(self.name), &error).await;
+        } else if let Some(first) = self.failure.take() {
+            if first.to_string() != error.to_string() {
+                warn!(topic = &**self.name, "cannot commit the records before the error: {error}");
+            }
+            return Some(first);
+        } else if error.is_refusal() && self.may_wait() {
+            return Some(error);
+        } else {
+            self.failure = Some(error);
+        }
+        None
     }
 
-    /// Reports the table as stopped, and waits before its next attempt.
-    async fn await_permission(&mut self, table: Option<&Table>, error: &Error) {
-        let pause = Timer::IcebergRefusal.or(REFUSAL_PAUSE);
-        error!(
-            topic = &**self.name,
-            "stopping the table, and trying again in {} s: {error}",
-            pause.as_secs()
-        );
-        self.refused_at = Some(table.map_or(-1, |it| sum(&it.committed).max(sum(&it.offsets) - 1)));
+    fn may_wait(&self) -> bool {
+        self.context.until == Until::Stopped && !*self.context.shutdown.borrow()
+    }
+
+    /// Reports the table as stopped: in the log, for `status`, and in the metrics.
+    async fn stop(&mut self, table: Option<&Table>, cause: &Error) {
+        let (context, topic) = (self.context, &**self.name);
+        let retry = self.may_wait().then(|| format!(", and trying again in {} s", stop_pause().as_secs()));
+        error!(topic, "stopping the table{}: {cause}", retry.unwrap_or_default());
+        let mut needs_repair = false;
+        if let Error::Permanent(_) = cause {
+            match position::record(&context.catalog, &table_name(topic)).await {
+                Ok(differs) => needs_repair = differs,
+                Err(error) => debug!(topic, "cannot record the table's state: {error}"),
+            }
+        }
+        // `status` finds a rollback itself, and also that it has been undone.
+        if !needs_repair {
+            let offsets = table.map(|it| &it.committed).filter(|it| self.belongs_to_topic(it));
+            let stored = context.group.store_stop(topic, offsets, &cause.without_records()).await;
+            self.may_have_stored_stop = true;
+            self.warn_of_group(stored);
+        }
+        let is_dropped = matches!(cause, Error::Dropped(_));
+        let is_lasting = !cause.is_refusal()
+            || !self.has_worked
+            || is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
+        let at = table.map_or(-1, |it| sum(&it.committed));
+        self.stopped = Some(Stopped { at, must_reload: true, was_dropped: is_dropped });
+        self.must_check_range = true;
+        let mut state = context.monitor.of(self.name);
+        state.is_stopped = true;
+        state.lasting_stop =
+            (is_lasting && self.may_wait()).then(|| format!("the table of {topic} has stopped: {cause}"));
+    }
+
+    /// Ends the stop of a table that has committed further records, or has none to copy.
+    async fn note_progress(&mut self, table: Option<&Table>) {
+        let Some(open) = table else { return };
         {
             let mut state = self.context.monitor.of(self.name);
-            state.is_stopped = true;
-            state.first_refusal =
-                (!self.has_worked).then(|| format!("the table of {} has stopped: {error}", self.name));
+            let is_idle = !open.has_changes()
+                && (self.reader.is_at_end()
+                    || (!state.ends.is_empty() && distance(&open.offsets, &state.ends) == 0));
+            self.has_worked |= is_idle;
+            if self.stopped.take_if(|it| is_idle || sum(&open.committed) > it.at).is_some() {
+                (state.is_stopped, state.lasting_stop) = (false, None);
+                info!(topic = &**self.name, "the table continues");
+            }
         }
-        let mut shutdown = self.context.shutdown.subscribe();
-        let _ = tokio::time::timeout(pause, shutdown.wait_for(|it| *it)).await;
+        if self.has_worked {
+            self.remove_stored_stop(table).await;
+        }
     }
 
-    fn note_recovery(&mut self, table: &Table) {
-        let mut state = self.context.monitor.of(self.name);
-        let is_idle = !table.has_changes()
-            && (self.reader.is_at_end()
-                || (!state.ends.is_empty() && distance(&table.offsets, &state.ends) == 0));
-        self.has_worked |= is_idle;
-        if self.refused_at.take_if(|at| is_idle || sum(&table.committed) > *at).is_some() {
-            (state.is_stopped, state.first_refusal) = (false, None);
-            info!(topic = &**self.name, "the table continues");
+    /// Removes the stop that the group has for a table that works. After a failure, the next commit does that.
+    async fn remove_stored_stop(&mut self, table: Option<&Table>) {
+        let has_ended_early = *self.context.shutdown.borrow() && !self.has_worked;
+        if let Some(table) = table.filter(|_| self.stopped.is_none() && !has_ended_early)
+            && std::mem::take(&mut self.may_have_stored_stop)
+            && let Err(error) = self.context.group.remove_stop(&table.committed).await
+        {
+            debug!(topic = &**self.name, "{error}");
+        }
+    }
+
+    fn belongs_to_topic(&self, offsets: &Offsets) -> bool {
+        matches!(self.context.cluster.topic(self.name), Ok(Some(now)) if now.source == offsets.source)
+    }
+
+    fn warn_of_group(&mut self, result: Result<(), String>) {
+        if let Err(error) = result
+            && self.group_warning.is_due()
+        {
+            warn!(topic = &**self.name, "{error}");
         }
     }
 
@@ -205,7 +286,7 @@ impl<'a> Worker<'a> {
             self.ends = Some(ends);
         }
         let ends = self.context.monitor.of(self.name).ends.clone();
-        let table = open(self.context, topic).await?;
+        let table = open(self.context, topic, &mut self.has_existed).await?;
         self.retries.succeeded(Some(self.name));
         while table.is_none() && self.ends.is_none() && self.context.monitor.of(self.name).ends == ends {
             sleep(TICK).await;
@@ -233,9 +314,7 @@ impl<'a> Worker<'a> {
         if self.must_check_range {
             context.interruptible(self.check_range(table, topic)).await?;
         }
-        let age_max =
-            if self.refused_at.is_some() { Duration::ZERO } else { self.target_lag.max(QUIET_RELOAD_MIN) };
-        refresh(context, table, age_max).await?;
+        refresh(context, table, self.target_lag.max(QUIET_RELOAD_MIN)).await?;
         if !self.wants_turn(table) {
             sleep(TICK).await;
             return Ok(());
@@ -297,19 +376,18 @@ impl<'a> Worker<'a> {
         (self.last_commit, self.has_worked) = (Instant::now(), true);
         self.retries.succeeded(Some(self.name));
         self.publish(Some(table));
-        let (cluster, topic) = (&self.context.cluster, &**self.name);
-        if matches!(cluster.topic(topic), Ok(Some(now)) if now.source == table.committed.source)
-            && let Err(error) = cluster.show_lag(&table.committed).await
-            && self.group_warning.is_due()
-        {
-            warn!(topic, "{error}");
+        if self.belongs_to_topic(&table.committed) {
+            let shown = self.context.group.show_lag(&table.committed).await;
+            self.may_have_stored_stop &= shown.is_err();
+            self.warn_of_group(shown);
         }
-        if let Some(retention_ms) = self.context.config.snapshot_retention_ms
-            && self.last_expiry.is_none_or(|at| {
-                at.elapsed() >= Duration::from_millis(retention_ms as u64) / EXPIRIES_PER_RETENTION
-            })
-        {
-            match table.expire(retention_ms).await {
+        let (topic, retention_ms) = (&**self.name, self.context.config.snapshot_retention_ms);
+        let is_due = |retention_ms: i64| {
+            let interval = Duration::from_millis(retention_ms as u64) / EXPIRIES_PER_RETENTION;
+            self.last_expiry.is_none_or(|at| at.elapsed() >= interval)
+        };
+        if retention_ms.is_some_and(is_due) || table.is_oversized() {
+            match table.expire(retention_ms.unwrap_or(i64::MAX)).await {
                 Ok(()) => self.last_expiry = Some(Instant::now()),
                 Err(error) => warn!(topic, "cannot expire snapshots; the next commit tries again: {error}"),
             }
@@ -329,6 +407,10 @@ impl<'a> Worker<'a> {
             (read.max(0) as u64, distance(&table.offsets, self.ends.as_ref().unwrap_or(&state.ends)) as u64);
         state.has_changes = table.has_changes();
     }
+}
+
+fn stop_pause() -> Duration {
+    Timer::IcebergRefusal.or(STOP_PAUSE)
 }
 
 fn sum(offsets: &Offsets) -> i64 {

@@ -1,5 +1,7 @@
 //! `ottla iceberg` with a directory as its catalog. The black-box tests have other readers, buckets and REST.
 
+mod stops;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};

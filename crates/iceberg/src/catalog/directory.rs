@@ -90,7 +90,7 @@ impl Directory {
                 format_args!("the table was moved or copied from {}", metadata.location),
             ));
         }
-        Ok(Some(Version { metadata, number }))
+        Ok(Some(Version { metadata, number, bytes: file.len() }))
     }
 
     pub async fn create(&self, table: &str, new: &NewTable) -> Result<Version> {
@@ -104,7 +104,9 @@ impl Directory {
     }
 
     async fn publish(&self, table: &str, metadata: TableMetadata, number: u64) -> Result<Version> {
-        self.files.put_new(&self.version_file(table, number), metadata.json().to_string().into()).await?;
+        let file = metadata.json().to_string();
+        let bytes = file.len();
+        self.files.put_new(&self.version_file(table, number), file.into()).await?;
         // A writer that was stalled for long can create a version that has existed and been deleted.
         let versions = self.versions(table).await?;
         if versions.last() != Some(&number) {
@@ -117,7 +119,7 @@ impl Directory {
                 break;
             }
         }
-        Ok(Version { metadata, number })
+        Ok(Version { metadata, number, bytes })
     }
 
     /// Points the hint at a version. DuckDB and PyIceberg look no further, so it must not stay behind.

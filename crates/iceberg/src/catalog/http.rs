@@ -18,7 +18,7 @@ use crate::config::{Config, RestConfig, word};
 use crate::error::{Error, Result};
 use crate::system::blocking;
 
-const RESPONSE_BYTES_MAX: u64 = 64 << 20;
+pub const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 /// Shorter than the time after which servers close an idle connection.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -37,6 +37,8 @@ pub struct Response {
     pub status: u16,
     /// Null if the body is not JSON.
     pub json: Value,
+    /// The size of the body.
+    pub bytes: usize,
     /// The request, the status and the server's message, without secrets.
     description: String,
 }
@@ -49,9 +51,14 @@ impl Response {
             && (kind.ends_with("NoSuchTableException") || kind.ends_with("NoSuchNamespaceException"))
     }
 
+    /// Returns whether the status is 404, and comes from a catalog. Catalogs differ in the type of the error.
+    pub fn is_not_found(&self) -> bool {
+        self.status == 404 && self.json["error"].is_object()
+    }
+
     /// Returns the body of a successful response.
     pub fn into_json(self) -> Result<Value> {
-        let (is_absent, text) = (self.is_absent(), self.description);
+        let (is_not_found, text) = (self.is_not_found(), self.description);
         Err(match self.status {
             200..=299 if self.json.is_object() => return Ok(self.json),
             200..=299 => Error::Outage(format!("{text}, but the body is not a JSON object")),
@@ -63,8 +70,7 @@ impl Response {
             }
             409 => Error::Changed(text),
             // A proxy responds like this while it has no catalog behind it.
-            404 if !is_absent => Error::Outage(format!("{text}; check iceberg.catalog.uri")),
-            404 => Error::Permanent(text),
+            404 if !is_not_found => Error::Outage(format!("{text}; check iceberg.catalog.uri")),
             408 | 425 | 429 | 500.. => Error::Outage(text),
             _ => Error::Refused(text),
         })
@@ -173,10 +179,10 @@ async fn exchange(
         let (status, mut text) = (response.status().as_u16(), Vec::new());
         match response.into_body().into_reader().take(RESPONSE_BYTES_MAX).read_to_end(&mut text)? as u64 {
             RESPONSE_BYTES_MAX => Err(ureq::Error::BodyExceedsLimit(RESPONSE_BYTES_MAX)),
-            _ => Ok((status, serde_json::from_slice::<Value>(&text).unwrap_or_default())),
+            _ => Ok((status, serde_json::from_slice::<Value>(&text).unwrap_or_default(), text.len())),
         }
     });
-    let (status, json) = received.await.map_err(|error| {
+    let (status, json, bytes) = received.await.map_err(|error| {
         let of_tls = if let ureq::Error::Io(error) = &error {
             ottla_tls::explain_io(error, Side::Client)
         } else {
@@ -195,5 +201,10 @@ async fn exchange(
     let message = places.into_iter().find_map(Value::as_str).map(|it| format!(": {it}")).unwrap_or_default();
     let message =
         secrets.iter().filter(|it| !it.is_empty()).fold(message, |text, it| text.replace(it, "[hidden]"));
-    Ok(Response { status, json, description: format!("{what} has returned status {status}{message:.1000}") })
+    Ok(Response {
+        status,
+        json,
+        bytes,
+        description: format!("{what} has returned status {status}{message:.1000}"),
+    })
 }

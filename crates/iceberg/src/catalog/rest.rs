@@ -47,7 +47,13 @@ impl Rest {
             if uri.ends_with("/v1") && matches!(response.status, 400 | 404) {
                 return Err(Error::Config("iceberg.catalog.uri: remove the /v1 at its end".into()));
             }
-            let json = response.into_json()?;
+            let is_not_found = response.is_not_found();
+            let json = response.into_json().map_err(|error| match is_not_found {
+                true => Error::Refused(format!(
+                    "{error}; check iceberg.catalog.warehouse and iceberg.catalog.uri"
+                )),
+                false => error,
+            })?;
             let prefix = json["overrides"]["prefix"].as_str().or(json["defaults"]["prefix"].as_str());
             Ok(match prefix.unwrap_or_default().trim_matches('/') {
                 "" => format!("{uri}/v1/namespaces"),
@@ -63,7 +69,11 @@ impl Rest {
 
     pub async fn load(&self, table: &str) -> Result<Option<Version>> {
         let response = self.http.call(&format!("{}/{table}", self.tables_url().await?), None).await?;
-        if response.is_absent() { Ok(None) } else { version(response).map(Some) }
+        match (response.is_absent(), response.is_not_found()) {
+            (true, _) => Ok(None),
+            (false, true) => version(response).map(Some).map_err(|error| Error::NotFound(error.to_string())),
+            (false, false) => version(response).map(Some),
+        }
     }
 
     pub async fn create(&self, table: &str, new: &NewTable) -> Result<Version> {
@@ -96,9 +106,11 @@ impl Rest {
 }
 
 fn version(response: Response) -> Result<Version> {
+    let bytes = response.bytes;
     let metadata = TableMetadata::parse(response.into_json()?["metadata"].take());
     Ok(Version {
         metadata: metadata.map_err(|cause| Error::damaged("the catalog's response", cause))?,
         number: 0,
+        bytes,
     })
 }

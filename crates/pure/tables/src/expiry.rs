@@ -1,6 +1,6 @@
 //! The snapshots that have expired, and the evidence that their manifests and lists are no longer used.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use crate::error::{Error, Result, items};
@@ -17,7 +17,7 @@ const COUNT: &str = "min-snapshots-to-keep";
 /// of its rows.
 pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) -> BTreeSet<i64> {
     let property = |name: &str| table.json["properties"][name].as_str();
-    if property("gc.enabled").is_some_and(|it| !it.eq_ignore_ascii_case("true")) {
+    if shares_files(table) {
         return BTreeSet::new();
     }
     // A retention that cannot be read keeps everything.
@@ -25,17 +25,13 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
         |name| property(&format!("history.expire.{name}")).map(|it| it.trim().parse().unwrap_or(i64::MAX));
     let is_older = |snapshot: &Snapshot, age_ms| now_ms.saturating_sub(snapshot.timestamp_ms) > age_ms;
     let age_ms = retention_ms.max(of_table(AGE).unwrap_or(0));
-    let ancestors = |head: &i64| {
-        successors(table.snapshots.get(head), |it| table.snapshots.get(&it.parent_id?))
-            .take(table.snapshots.len())
-    };
-    let reachable = table.refs.values().flat_map(ancestors);
+    let reachable = table.refs.values().flat_map(|head| ancestors(table, *head));
     let mut expired = BTreeSet::from_iter(reachable.filter(|it| is_older(it, age_ms)).map(|it| it.id));
     for (name, head) in &table.refs {
         let own = &table.json["refs"][name];
         let count =
             own[COUNT].as_i64().or(of_table(COUNT)).filter(|_| own["type"] != "tag").unwrap_or(1).max(1);
-        for (index, snapshot) in (0..).zip(ancestors(head)) {
+        for (index, snapshot) in (0..).zip(ancestors(table, *head)) {
             if index >= count && is_older(snapshot, own[AGE].as_i64().unwrap_or(age_ms)) {
                 break;
             }
@@ -43,6 +39,40 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
         }
     }
     expired
+}
+
+/// Returns the oldest snapshots of this writer that together take `bytes` of the metadata, whatever their retention.
+///
+/// As in [`expired_snapshots`], they are ancestors of a branch or a tag that none names. The newest on `main` stays too,
+/// because it shows where the table's rows end.
+pub fn excess_snapshots(table: &TableMetadata, bytes: usize) -> BTreeSet<i64> {
+    if bytes == 0 || shares_files(table) {
+        return BTreeSet::new();
+    }
+    let newest = table.ancestors().find(|it| it.is_own).map(|it| it.id);
+    let kept = BTreeSet::from_iter(table.refs.values().copied().chain(newest));
+    let reachable = table.refs.values().flat_map(|head| ancestors(table, *head));
+    let own = reachable.filter(|it| it.is_own && !kept.contains(&it.id));
+    let by_id = items(&table.json["snapshots"]).iter().map(|it| (it["snapshot-id"].as_i64(), it));
+    let (by_id, mut excess, mut freed) = (BTreeMap::from_iter(by_id), BTreeSet::new(), 0);
+    for (_, id) in BTreeSet::from_iter(own.map(|it| (it.sequence_number, it.id))) {
+        if freed >= bytes {
+            break;
+        }
+        freed += by_id.get(&Some(id)).map_or(0, |it| it.to_string().len());
+        excess.insert(id);
+    }
+    excess
+}
+
+fn shares_files(table: &TableMetadata) -> bool {
+    table.json["properties"]["gc.enabled"].as_str().is_some_and(|it| !it.eq_ignore_ascii_case("true"))
+}
+
+/// Returns a snapshot and its ancestors, as far as they have not expired.
+fn ancestors(table: &TableMetadata, head: i64) -> impl Iterator<Item = &Snapshot> {
+    successors(table.snapshots.get(&head), |it| table.snapshots.get(&it.parent_id?))
+        .take(table.snapshots.len())
 }
 
 /// Returns the schemas that are neither current nor that of a snapshot.

@@ -136,6 +136,11 @@ impl Layout {
         [0, 1].map(|it| self.columns[usize::from(self.kafka[it])].id)
     }
 
+    /// Returns the field ids of `kafka_timestamp`, `kafka_key` and `kafka_value`.
+    pub fn record_ids(&self) -> [i32; 3] {
+        [2, 3, 7].map(|it| self.columns[usize::from(self.kafka[it])].id)
+    }
+
     /// Returns whether the table has other columns than those of every table.
     pub fn has_value_columns(&self) -> bool {
         self.columns.len() > self.kafka.len()

@@ -41,7 +41,7 @@ pub use buffer::{Buffers, Rows};
 pub use commit::{Append, Commit, Outcome};
 pub use encoder::{Envelope, Plan, RowEncoder};
 pub use error::{Error, Result};
-pub use expiry::{Expiry, expired_snapshots, unused_schemas};
+pub use expiry::{Expiry, excess_snapshots, expired_snapshots, unused_schemas};
 pub use history::History;
 pub use layout::{Column, Layout};
 pub use manifest::{ColumnMetrics, DataFile, ManifestWriter};

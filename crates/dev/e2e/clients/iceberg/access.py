@@ -184,8 +184,9 @@ def short_refusals(lake):
     lake.numbers("orders", 3)
     writer = lake.start(intercept(lake, react, CATALOG, STORE, REGISTRY))
     lake.await_commit("orders")
-    gateway = reply(404, {"error": {"code": 404}})
+    gateway = reply(404, {"message": "no route"})
     cases = [(it, error(403, "no")) for it in [CATALOG, STORE, REGISTRY]]
+    cases.append((CATALOG, error(404, "no")))
     for version, (service, response) in enumerate([*cases, (CATALOG, gateway)]):
         refusals, refusing = [], service
         lake.numbers("orders", 3, f"column{version}")

@@ -210,17 +210,17 @@ class Lake:
 
     def await_commit(self, topic):
         file = self.file({"iceberg.topics": topic})
-        until(
-            lambda: (
-                {
-                    it["lag"]
-                    for it in json.loads(
-                        ottla("iceberg", "status", file, "--output", "json")
-                    )
-                }
-                == {0}
+        command = [OTTLA, "iceberg", "status", file, "--output", "json"]
+
+        def has_no_lag():
+            status = subprocess.run(
+                command, capture_output=True, timeout=TIMEOUT, check=False
             )
-        )
+            return status.returncode == 0 and {
+                it["lag"] for it in json.loads(status.stdout)
+            } == {0}
+
+        until(has_no_lag)
 
     def check(self, *topics, spark=False):
         """Checks that each reader returns exactly the expected rows."""

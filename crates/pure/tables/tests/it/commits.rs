@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ottla_schemas::container::Container;
 use ottla_tables::{
-    Append, Commit, DataFile, Expiry, History, Manifest, ManifestWriter, Outcome, Source, expired_snapshots,
-    unused_schemas,
+    Append, Commit, DataFile, Expiry, History, Manifest, ManifestWriter, Outcome, Source, excess_snapshots,
+    expired_snapshots, unused_schemas,
 };
 use serde_json::{Value, json};
 
@@ -197,6 +197,20 @@ fn expiry_honours_the_retention_of_the_table_and_of_a_branch() {
         expired("refs", "b", json!({"type": "branch", "snapshot-id": 3, "max-snapshot-age-ms": 9})),
         [4, 5]
     );
+}
+
+#[test]
+fn excess_snapshots_are_the_oldest_own_ones_that_nothing_names_or_needs() {
+    let excess = |bytes, edit: &dyn Fn(&mut Value)| {
+        Vec::from_iter(excess_snapshots(&history(5).0.edited(edit).unwrap().metadata, bytes))
+    };
+    assert_eq!([0, 1, usize::MAX].map(|bytes| excess(bytes, &|_| {})), [vec![], vec![1], vec![1, 2, 3, 4]]);
+    let tag = json!({"type": "tag", "snapshot-id": 2});
+    assert_eq!(excess(usize::MAX, &|json| json["refs"]["audit"] = tag.clone()), [1, 3, 4]);
+    assert_eq!(excess(usize::MAX, &|json| set_main(json, 3)), [1, 2]);
+    assert_eq!(excess(usize::MAX, &|json| add_foreign(json, 9, 5)), [1, 2, 3, 4]);
+    assert_eq!(excess(usize::MAX, &|json| json["snapshots"][0]["summary"] = json!({})), [2, 3, 4]);
+    assert_eq!(excess(usize::MAX, &|json| json["properties"]["gc.enabled"] = "false".into()), [0; 0]);
 }
 
 #[test]

@@ -1,0 +1,121 @@
+//! Tables that stop and continue, what `status` shows of that, and the limits that prevent a stop.
+
+use ottla_timers::Timer;
+
+use super::*;
+
+/// Starts a writer of `orders` and of a second table, which keeps the process running.
+fn follow_two(lake: &Lake) -> Node {
+    lake.send("other --create", "x");
+    let mut writer = lake.follow();
+    until(|| {
+        writer.wait_for("committed");
+        ["orders", "other"]
+            .iter()
+            .all(|it| writer.log.lines().any(|line| line.contains("committed") && line.contains(it)))
+    });
+    writer
+}
+
+#[test]
+fn table_continues_once_an_outdated_version_is_no_longer_served() {
+    let (_timer, lake) = (Timer::IcebergRefusal.set_ms(100), Lake::start("iceberg.target.lag.ms=1000"));
+    lake.copy_each(&["a"]);
+    lake.send("orders", "b");
+    let mut writer = follow_two(&lake);
+    let (newest, aside) = (lake.metadata_file("orders"), lake.home.path().join("aside"));
+    fs::rename(&newest, &aside).unwrap();
+    lake.send("orders", "c");
+    (0..2).for_each(|_| writer.wait_for("stopping the table"));
+    assert!(!newest.exists());
+    fs::rename(aside, newest).unwrap();
+    writer.wait_for("the table continues");
+    assert_eq!(lake.values(), "a b c");
+    until(|| lake.command("status FILE").output().unwrap().status.success());
+}
+
+#[test]
+fn table_that_needs_a_repair_commits_nothing_and_continues_after_it() {
+    let (_timer, lake) = (Timer::IcebergRefusal.set_ms(100), Lake::start("iceberg.target.lag.ms=1000"));
+    lake.copy_each(&["a"]);
+    lake.send("orders", "b");
+    let mut writer = follow_two(&lake);
+    lake.commit(|json| set_main(json, 0));
+    lake.send("orders", "c");
+    (0..3).for_each(|_| writer.wait_for("ottla iceberg repair"));
+    assert_eq!((lake.values(), lake.metadata("orders").snapshots.len()), ("a".into(), 2));
+    lake.expect("repair FILE orders --yes", 0, "corrected the offsets");
+    until(|| lake.values() == "a b c");
+}
+
+#[test]
+fn dropped_table_is_not_created_again_and_a_new_topic_is_copied_after_its_adoption() {
+    let (_timer, lake) = (Timer::IcebergRefusal.set_ms(100), Lake::start("iceberg.target.lag.ms=1000"));
+    lake.send("orders", "a");
+    let mut writer = follow_two(&lake);
+    fs::rename(lake.path("orders"), lake.path("aside")).unwrap();
+    lake.send("orders", "b");
+    (0..3).for_each(|_| writer.wait_for("no longer exists"));
+    assert!(!lake.path("orders/metadata/v1.metadata.json").exists());
+    // The writer may have stored the file of a commit that it could not make.
+    let _ = fs::remove_dir_all(lake.path("orders"));
+    fs::rename(lake.path("aside"), lake.path("orders")).unwrap();
+    until(|| lake.values() == "a b");
+
+    prints(&lake.address, "topics delete orders --yes");
+    lake.send("orders --create -p 0", "c");
+    writer.wait_for("topic id is now");
+    lake.expect("adopt FILE orders --to-earliest --yes", 0, "");
+    until(|| lake.values() == "a b c");
+}
+
+#[test]
+fn status_shows_the_writers_cause_until_a_run_has_worked() {
+    let stop = "iceberg.mode=value_schema_id_prefix\niceberg.invalid.record.action=stop";
+    let mut lake = Lake::start(stop);
+    lake.send("orders", "secret");
+    assert_eq!(lake.follow().end().code(), Some(1));
+    lake.expect("status FILE", 1, "offset 0 of partition 0 is invalid: the value has no schema id");
+    lake.configs = format!("{stop}\niceberg.namespace=elsewhere");
+    lake.expect("status FILE", 0, "");
+    lake.configs = "iceberg.mode=value_schema_id_prefix".into();
+    lake.copy(0, "");
+    lake.expect("status FILE", 0, "");
+
+    // Those who read the group may lack the right to read records.
+    produce(&lake.address, &format!("schemas register n - --registry {}", lake.registry), "\"int\"");
+    lake.send("orders", "\0\0\0\0\x01");
+    lake.configs = stop.into();
+    lake.copy(1, "");
+    lake.expect("status FILE", 1, "is invalid: the writer's log has the cause");
+}
+
+#[test]
+fn oldest_snapshots_expire_early_while_the_metadata_is_too_large() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b", "c", "d"]);
+    lake.edit(|json| {
+        (0..3).for_each(|at| json["snapshots"][at]["summary"]["padding"] = "x".repeat(6 << 20).into())
+    });
+    lake.send("orders", "e");
+    lake.copy(0, "expiring 2 snapshots before their retention ends");
+    assert_eq!((lake.values(), lake.metadata("orders").snapshots.len()), ("a b c d e".into(), 3));
+}
+
+#[test]
+fn adoption_fails_if_the_topic_has_other_records_at_the_tables_last_rows() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b c"]);
+    let replace_topic = |values| {
+        prints(&lake.address, "topics delete orders --yes");
+        lake.send("orders --create -p 0", values);
+    };
+    replace_topic("a new newer newest");
+    lake.expect("adopt FILE orders --yes", 1, "is not the topic's record at offset 2");
+    prints(&lake.address, "records delete orders --before 3 --yes");
+    lake.expect("adopt FILE orders", 2, "no longer has the record of the table's last row");
+    replace_topic("a b c d");
+    lake.expect("adopt FILE orders --yes", 0, "adopted");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b c d");
+}

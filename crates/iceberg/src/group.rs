@@ -1,0 +1,129 @@
+//! The group `ottla-iceberg`. Its offsets show the lag to other tools, and are never a table's position.
+//!
+//! The metadata of a topic's first offset has the reason why a writer has stopped the table, for `status`. It is not
+//! stored in the table, whose catalog or store may be that reason.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Admin;
+use ottla_client::consumer::Committed;
+use ottla_model::{Offset, TopicPartition};
+use ottla_tables::Offsets;
+use serde_json::{Value, json};
+
+use crate::cluster::TIMEOUT;
+use crate::config::Config;
+use crate::system::now_ms;
+
+const GROUP: &str = "ottla-iceberg";
+/// The most characters of a stored cause. `offset.metadata.max.bytes` is 4096 by default.
+const CAUSE_CHARS_MAX: usize = 900;
+
+/// The group, as the writers of one namespace use it.
+pub struct Group {
+    admin: Admin,
+    /// A digest of the catalog and the namespace. Other writers may copy the same topic elsewhere.
+    destination: String,
+}
+
+/// A stop that a writer has stored.
+#[derive(Clone, Debug)]
+pub struct Stop {
+    /// The time of the last attempt.
+    pub at_ms: i64,
+    /// The error, without control characters.
+    pub cause: String,
+    /// The time of the table's last commit of offsets, as the writer knew it.
+    committed_ms: Option<i64>,
+}
+
+impl Stop {
+    /// Returns whether a table has these offsets from a later commit.
+    pub(crate) fn is_over(&self, offsets: &Offsets) -> bool {
+        offsets.committed_ms > self.committed_ms.or(Some(self.at_ms))
+    }
+}
+
+impl Group {
+    pub fn new(admin: Admin, config: &Config) -> Self {
+        let catalog = match &config.rest {
+            Some(rest) => format!("{} {:?}", rest.uri, rest.warehouse),
+            None => config.store.to_string(),
+        };
+        let text = format!("{catalog} {}", config.namespace);
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+        Self { admin, destination: digest.as_ref()[..8].iter().map(|it| format!("{it:02x}")).collect() }
+    }
+
+    /// Commits a table's offsets, which also removes a stored stop.
+    pub async fn show_lag(&self, offsets: &Offsets) -> Result<(), String> {
+        let topic = offsets.source.topic.as_str();
+        let all = offsets
+            .positions
+            .iter()
+            .map(|(index, it)| (TopicPartition::new(topic, *index), Offset(it.offset).into()));
+        self.commit(&all.collect()).await
+    }
+
+    /// Stores why a table has stopped. `offsets` are its committed ones, if it could be opened.
+    pub async fn store_stop(
+        &self,
+        topic: &str,
+        offsets: Option<&Offsets>,
+        cause: &str,
+    ) -> Result<(), String> {
+        let first = TopicPartition::new(topic, 0);
+        let offset = match offsets {
+            Some(offsets) => Offset(offsets.position(0).offset),
+            None => self.fetch().await?.get(&first).map_or(Offset::ZERO, |it| it.offset),
+        };
+        let metadata = json!({
+            "version": 1, "destination": self.destination, "stopped_ms": now_ms(),
+            "committed_ms": offsets.and_then(|it| it.committed_ms),
+            "cause": format!("{:.CAUSE_CHARS_MAX$}", printable(cause)),
+        });
+        self.commit(&[(first, Committed { metadata: metadata.to_string(), ..offset.into() })].into()).await
+    }
+
+    /// Removes the stop of a table, if one is stored.
+    pub async fn remove_stop(&self, offsets: &Offsets) -> Result<(), String> {
+        match self.stops().await?.contains_key(&offsets.source.topic) {
+            true => self.show_lag(offsets).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the stored stops by topic.
+    pub async fn stops(&self) -> Result<BTreeMap<String, Stop>, String> {
+        let parse = |(of, committed): (TopicPartition, Committed)| {
+            let json = committed
+                .metadata
+                .parse::<Value>()
+                .ok()
+                .filter(|it| it["destination"] == self.destination)?;
+            let (at_ms, cause) = (json["stopped_ms"].as_i64()?, printable(json["cause"].as_str()?));
+            Some((of.topic.to_string(), Stop { at_ms, cause, committed_ms: json["committed_ms"].as_i64() }))
+        };
+        Ok(self.fetch().await?.into_iter().filter_map(parse).collect())
+    }
+
+    async fn fetch(&self) -> Result<BTreeMap<TopicPartition, Committed>, String> {
+        let fetched =
+            self.admin.client().within(TIMEOUT, "OffsetFetch", self.admin.committed_offsets(GROUP)).await;
+        fetched.map_err(|error| {
+            format!("cannot read the group {GROUP}, which shows why a writer has stopped: {error}")
+        })
+    }
+
+    async fn commit(&self, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<(), String> {
+        let commit =
+            self.admin.client().within(TIMEOUT, "OffsetCommit", self.admin.commit_offsets(GROUP, offsets));
+        commit.await.map_err(|error| {
+            format!("cannot commit offsets to the group {GROUP}, which only shows the lag and stopped tables: {error}")
+        })
+    }
+}
+
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
