@@ -29,6 +29,8 @@ const REPEAT_TIME_MAX: Duration = Duration::from_secs(120);
 /// The first and the longest pause before a repetition. A random share of up to a half is left out.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(16);
+/// Google Cloud Storage allows one write to an object in this time, and responds to others with status 429.
+const REWRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a failed upload may add to its call.
 const ABORT_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -51,8 +53,13 @@ impl<'a> Upload<'a> {
         let (api, path) = (&self.client.api, &self.path);
         if size <= PART_BYTES as u64 {
             let bytes = if size == 0 { Bytes::new() } else { self.call.read_part(parts, 0..size).await? };
-            let put = api.put_opts(path, bytes.into(), attributes.clone().into());
-            return self.send_part(put).await.map(drop).map_err(|cause| self.client.error(self.call, cause));
+            let put = || self.send_part(api.put_opts(path, bytes.clone().into(), attributes.clone().into()));
+            let mut outcome = put().await;
+            if outcome.as_ref().is_err_and(|cause| cause.status == Some(429)) {
+                tokio::time::sleep(REWRITE_INTERVAL).await;
+                outcome = put().await;
+            }
+            return outcome.map(drop).map_err(|cause| self.client.error(self.call, cause));
         }
         let create = api.create_multipart_opts(path, attributes.clone().into());
         let id = self.client.request(self.call, create).await?;

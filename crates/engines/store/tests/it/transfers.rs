@@ -82,6 +82,18 @@ async fn completion_that_is_throttled_keeps_the_parts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn object_that_may_be_written_only_once_a_second_is_written_again_later() {
+    scale_clock();
+    let rejections = AtomicUsize::new(0);
+    // The client's own attempts all fall into that second.
+    let server = Imitation::start(move |_| match rejections.fetch_add(1, SeqCst) {
+        0..3 => Reaction::Reject(429, "SlowDown"),
+        _ => Reaction::Serve,
+    });
+    upload(&*open("s3", server.address), &server, 0, 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn upload_is_aborted_if_a_part_fails_for_minutes() {
     scale_clock();
     let server = Imitation::start(|head| match head.part {
