@@ -93,6 +93,9 @@ pub fn npm() -> Result<()> {
     run(install("$PACKAGES/*.tgz")?.path(), &tests, "# pass 4")?;
 
     let project = install("$PACKAGES/npm/*.tgz")?;
+    let platforms =
+        r#"node -p 'Object.keys(require("./node_modules/ottla/package.json").optionalDependencies).join()'"#;
+    run(project.path(), platforms, "@ottla/linux-arm64,@ottla/linux-x64")?;
     run(project.path(), &tests, "# pass 4")?;
     run(project.path(), "node_modules/.bin/ottla --no-such-option || echo code $?", "code 2")?;
     let mut launcher = process::bound("node_modules/.bin/ottla");
