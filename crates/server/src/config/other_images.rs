@@ -95,7 +95,7 @@ fn enabled(variables: &BTreeMap<String, Secret>) -> impl Iterator<Item = &str> {
 }
 
 /// Uses a volume below `root` if no log directory is set, unless the default directory has data. The volume must be
-/// formatted. Only the default node also takes the image's volume while that is empty.
+/// formatted, or be the image's own and empty.
 pub(super) fn use_volume(
     root: &Path,
     kind: NodeKind,
@@ -124,6 +124,8 @@ pub(super) fn use_volume(
     }
     let of_image = root.join(VOLUMES[0]);
     let is_usable = container_node::is_writable(&of_image);
+    // The image lacks the default directory, so one that exists is probably a mount.
+    let has_mount = root.join(default.trim_start_matches('/')).is_dir();
     match formatted {
         Some(volume) if kind == NodeKind::Described => {
             warnings.push(format!("KAFKA_LOG_DIRS is not set: using the data in {}", volume.display()));
@@ -135,15 +137,19 @@ pub(super) fn use_volume(
         Some(volume) if !is_usable => {
             return Err(container_node::foreign_data(&volume, "and is not writable for this user"));
         }
-        None if kind != NodeKind::Default || !of_image.is_dir() => {}
+        None if !of_image.is_dir() || has_mount && kind != NodeKind::Default => {}
+        // At its next start, such a node could not tell its own data from that of another node.
+        None if kind == NodeKind::Overridden => warnings.push(format!(
+            "the data is in {default}, and is lost with the container; set KAFKA_LOG_DIRS={}",
+            of_image.display()
+        )),
         None if !is_usable || !container_node::is_empty(&of_image) => warnings.push(format!(
             "{} is {}, so the data is in {default}, and is lost with the container",
             of_image.display(),
             if is_usable { "not empty" } else { "not writable" }
         )),
         Some(_) | None => {
-            // The image lacks that directory, so it is probably a mount.
-            if root.join(default.trim_start_matches('/')).is_dir() {
+            if has_mount {
                 warnings.push(format!(
                     "the data is in {}, not in {default}; set KAFKA_LOG_DIRS to choose",
                     of_image.display()

@@ -181,7 +181,7 @@ fn variable_of_security_never_starts_the_single_node() {
 }
 
 #[test]
-fn single_node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
+fn node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
     let directory = |files: &[(&str, &str)], variables: &[&str]| {
         Root::with(files).load(&[variables]).0.log_dirs.remove(0)
     };
@@ -191,7 +191,11 @@ fn single_node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
         ("var/lib/kafka/data/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", "");
     assert!(directory(&[interrupted], &[]).ends_with("var/lib/kafka/data"));
     assert!(directory(&[emptied], &["KAFKA_LOG_DIR=/own"]).ends_with("own"));
-    assert!(directory(&[emptied], BROKER).ends_with("kafka-logs"));
+    assert!(directory(&[emptied], BROKER).ends_with("var/lib/kafka/data"));
+    // The default directory exists only as a mount.
+    for used in ["tmp/kafka-logs/meta.properties", "tmp/kafka-logs/.keep"] {
+        assert!(directory(&[emptied, (used, "")], BROKER).ends_with("kafka-logs"), "{used}");
+    }
     for other in ["var/lib/kafka/data/notes.txt", "tmp/kraft-combined-logs/meta.properties"] {
         assert!(directory(&[emptied, (other, "")], &[]).ends_with("kraft-combined-logs"), "{other}");
     }
