@@ -9,6 +9,7 @@ mod open;
 mod recovery;
 pub mod scram;
 
+pub(crate) use format::RESTORED;
 pub use format::{
     FormatError, FormatOptions, Formatted, FormattedDirectory, InitialController, Quorum, check_quorum,
     format, format_restored,

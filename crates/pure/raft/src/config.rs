@@ -21,7 +21,8 @@ pub enum Part {
     Broker,
 }
 
-/// What a voter with an empty log needs before it votes. It cannot know whether its cluster is new, or its disk is.
+/// What a voter needs before it votes, while no leader has written to its log. With an empty log it cannot know whether
+/// its cluster is new, or its disk is. With imported state it cannot know whether another voter has a later import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirstElection {
     /// Nothing, as in Apache Kafka. A majority of empty voters forms a new cluster.

@@ -9,6 +9,7 @@ use ottla_commit_log::disk::DirEntry;
 use ottla_commit_log::{LogConfig, LogDir, METADATA_TOPIC, StorageError, names};
 use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket, WatchEvent};
 use ottla_metadata::ReplayError;
+use ottla_metadata::broker_key;
 use ottla_model::{Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_quorum::snapshot::SnapshotId;
@@ -34,6 +35,7 @@ use crate::quorum::{
 };
 use crate::security::StoredUsers;
 use crate::storage::Directories;
+use crate::storage::RESTORED;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
@@ -167,6 +169,16 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
             raft.first_election = FirstElection::Never;
         }
     }
+    if config.roles.controller
+        && !config.static_broker.contains_key(broker_key!("controller.quorum.first.election").name())
+        && has_only_migrated_state(log_dir)
+    {
+        raft.first_election = FirstElection::All;
+        tracing::info!(
+            "the first election after a migration waits until all voters run, so that the latest zxid wins; if one is \
+             lost for good, set controller.quorum.first.election=majority"
+        );
+    }
     let log = open_log(log_dir, log_config, &raft, now.wall)?;
     if config.roles.controller && log.log_end_offset() == Offset::ZERO {
         report_empty_log(raft.first_election);
@@ -265,6 +277,16 @@ fn witness_of_cluster(directories: &Directories) -> Option<&LogDir> {
     let mut others = directories.data.iter().map(|it| &it.log_dir).filter(|it| it.path() != own.path());
     let has_listed_end = own.listed_metadata_end() > Some(Offset::ZERO);
     has_listed_end.then_some(own).or_else(|| others.find(|it| it.has_listed_logs()))
+}
+
+/// Returns whether the metadata log has only the snapshot of a migration from ZooKeeper.
+fn has_only_migrated_state(log_dir: &LogDir) -> bool {
+    let files =
+        log_dir.shared_disk().list(&log_dir.path().join(format!("{METADATA_TOPIC}-0"))).unwrap_or_default();
+    let newest =
+        files.iter().filter_map(|it| SnapshotId::parse(&it.name)).max_by_key(|id| (id.epoch, id.end));
+    newest.is_some_and(|id| id == SnapshotId::seed(id.end) && id.end > RESTORED.end)
+        && !files.iter().any(|it| it.len > 0 && it.name.ends_with(names::LOG))
 }
 
 /// Fails if the only controller has lost its metadata log. It would start a cluster without topics.

@@ -20,8 +20,10 @@ use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
 
-/// The snapshot with which a restored cluster begins. No log that began at offset 0 ever gets this far.
-const RESTORED: SnapshotId = SnapshotId { end: Offset(1_000_000_000_000), ..SnapshotId::BOOTSTRAP };
+/// The snapshot with which a restored cluster begins. No log that began at offset 0 ever gets this far. That of a
+/// migration from ZooKeeper ends later, by its zxid.
+pub(crate) const RESTORED: SnapshotId =
+    SnapshotId { end: Offset(1_000_000_000_000), ..SnapshotId::BOOTSTRAP };
 
 /// The options of `ottla format`.
 #[derive(Clone, Debug, Default)]

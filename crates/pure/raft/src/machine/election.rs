@@ -315,7 +315,9 @@ impl Raft {
     pub(super) fn may_vote_for(&self, end: LogPosition) -> bool {
         let is_most_recent = |id: &NodeId| self.log_ends.get(id).is_some_and(|other| end >= *other);
         match self.config.first_election {
-            _ if self.log.end.offset > Offset::ZERO => true,
+            // No leader writes in epoch 0, so a log that ends there has only imported state.
+            _ if self.log.end.offset > Offset::ZERO && self.log.end.epoch > LeaderEpoch(0) => true,
+            _ if self.log.end.offset > Offset::ZERO && end.epoch > LeaderEpoch(0) => true,
             FirstElection::Majority => true,
             FirstElection::Never if end.offset == Offset::ZERO => false,
             FirstElection::All | FirstElection::Never => self.other_voters().iter().all(is_most_recent),

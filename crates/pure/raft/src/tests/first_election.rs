@@ -85,3 +85,17 @@ fn one_empty_voter_rejoins_but_a_cluster_that_has_existed_does_not_form_again() 
     VOTERS.into_iter().for_each(|id| world.wipe(id));
     assert_eq!(elect(&mut world, &VOTERS), None);
 }
+
+#[test]
+fn majority_with_an_earlier_import_waits_for_the_voter_that_has_the_latest() {
+    for seed in SEEDS {
+        let mut world = formatted(seed);
+        [(1, 100), (2, 100), (3, 101)].into_iter().for_each(|(id, end)| world.migrate(id, Offset(end)));
+        assert_eq!(elect(&mut world, &[1, 2]), None);
+        assert_eq!(elect(&mut world, &[3]), Some(3));
+
+        // Later elections need only a majority.
+        world.crash(3);
+        assert!(elect(&mut world, &[]).is_some(), "seed {seed}");
+    }
+}
