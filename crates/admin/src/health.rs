@@ -23,7 +23,7 @@ use ottla_protocol::api::describe_tiering::ExtendedDescribeTieringRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, ExtendedDiagnoseRequest, NodeFinding};
 use ottla_protocol::{PrivateKey, Request};
 
-pub use self::nodes::NodeProblem;
+pub use self::nodes::{NodeProblem, STORE, TIER_COPIES, TIER_READS};
 use crate::certificates::ExpiringCertificate;
 use crate::internal_topics::TIER_METADATA;
 use crate::load::diagnose;
@@ -349,7 +349,10 @@ impl Health {
         let damages: BTreeSet<_> =
             stores.values().flat_map(|store| &store.damages).map(|it| it.as_str()).collect();
         let damages = damages.into_iter().map(nodes::damage);
-        let replicas = replicas.iter().map(|((of, id), cause)| nodes::untiered(of, *id, cause));
+        // All replicas of a partition report the objects that their store lacks.
+        let mut reported = BTreeSet::new();
+        let replicas = replicas.iter().filter(|((of, _), cause)| reported.insert((of, *cause)));
+        let replicas = replicas.map(|((of, id), cause)| nodes::untiered(of, *id, cause));
         for (status, mut lines, noun, condition) in [
             (Status::Unavailable, damages.collect::<Vec<_>>(), "more object", "cannot be read from the tier"),
             (Status::Degraded, replicas.collect(), "more replica", "cannot be tiered"),

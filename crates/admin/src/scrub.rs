@@ -14,7 +14,8 @@ use ottla_client::metadata::Metadata;
 use ottla_client::{Client, Error, Peers, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::scrub::{
-    ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, ScrubDirectory, ScrubRequest, ScrubResponse, ScrubTopic,
+    ACTION_LIST_KEPT, ACTION_LIST_TIER, ACTION_RUN, ACTION_STATUS, ACTION_TIER_STATUS, ScrubDirectory,
+    ScrubRequest, ScrubResponse, ScrubTopic,
 };
 use tokio::time::{Instant, sleep};
 
@@ -206,6 +207,39 @@ impl Reports {
 /// Returns the state of all replicas of one node.
 pub(crate) async fn status(client: &Client, node: NodeId) -> Result<ScrubResponse> {
     call(client, node, ScrubRequest { action: ACTION_STATUS, topics: None, ..Default::default() }).await
+}
+
+/// How far a broker has compared the tier's catalog with its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TierListing {
+    /// The replicas whose listing has not ended.
+    pub pending: i32,
+    /// The replicas whose listing has failed.
+    pub failed: i32,
+    /// The number of offsets in the segments that the store lacks.
+    pub missing_offsets: i64,
+}
+
+impl TierListing {
+    /// Makes a broker list the objects of its replicas again. Releases before 0.6.0 respond with INVALID_REQUEST.
+    pub async fn start(client: &Client, node: NodeId) -> Result<Self> {
+        Self::request(client, node, ACTION_LIST_TIER).await
+    }
+
+    /// Returns the state of the listings that were last started.
+    pub async fn fetch(client: &Client, node: NodeId) -> Result<Self> {
+        Self::request(client, node, ACTION_TIER_STATUS).await
+    }
+
+    async fn request(client: &Client, node: NodeId, action: i8) -> Result<Self> {
+        let response =
+            call(client, node, ScrubRequest { action, topics: None, ..Default::default() }).await?;
+        Ok(Self {
+            pending: response.pending_replicas,
+            failed: response.offline_replicas,
+            missing_offsets: response.damage.iter().map(|it| it.last_offset - it.first_offset + 1).sum(),
+        })
+    }
 }
 
 async fn call(client: &Client, node: NodeId, request: ScrubRequest) -> Result<ScrubResponse> {

@@ -19,6 +19,7 @@ mod release;
 pub mod roll;
 pub mod sets;
 mod step;
+mod tier;
 pub mod volumes;
 
 pub use error::{Error, Result};

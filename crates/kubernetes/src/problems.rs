@@ -3,10 +3,10 @@
 //! Before a pod stops, the record gets the kinds of problems that its node has. The entry stays until a new pod has no
 //! others, so that a repeated upgrade stops at the same pod.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_admin::health::{Health, NodeProblem, NodeState};
+use ottla_admin::health::{Health, NodeProblem, NodeState, STORE, TIER_COPIES, TIER_READS};
 use ottla_client::Admin;
 use ottla_model::NodeId;
 
@@ -14,15 +14,22 @@ use crate::error::{Error, Result};
 use crate::job::{Job, Poll};
 use crate::pod::Pod;
 use crate::record::annotation;
+use crate::tier::{Listings, StoreState};
 
 /// The entry with the kinds of problems that the operator accepts, until the end of the roll.
 const ACCEPTED: &str = "accepted";
+/// The kind of problem of a store that lacks more objects than before.
+const TIER_OBJECTS: &str = "tier_objects";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// The problems of the nodes at one moment.
 pub struct Problems {
     up: BTreeSet<NodeId>,
     found: Vec<NodeProblem>,
+    /// The stores of the brokers that tier.
+    stores: BTreeMap<NodeId, StoreState>,
+    /// The brokers whose store is another copy than that of some other broker.
+    split: BTreeSet<NodeId>,
 }
 
 impl Problems {
@@ -30,14 +37,47 @@ impl Problems {
     pub async fn read(admin: &Admin) -> Result<Poll<Self>> {
         let health = Health::check(admin, CHECK_TIMEOUT).await?;
         let up = health.nodes.iter().filter(|(_, it)| it.state == NodeState::Up).map(|(id, _)| *id).collect();
+        let unlisted = |location: &str| StoreState { location: location.to_owned(), missing_offsets: None };
+        let stores = health.tiers.stores.iter().map(|(id, it)| (*id, unlisted(&it.location))).collect();
+        let split = health.tiers.stores.iter().filter(|(_, it)| it.is_split).map(|(id, _)| *id).collect();
         Ok(match health.node_problems() {
-            Some(found) => Poll::Ready(Self { up, found }),
+            Some(found) => Poll::Ready(Self { up, found, stores, split }),
             None => Poll::Pending("a broker has not reported the state of tiered storage".into()),
         })
     }
 
+    /// Adds what the store of a pod lacks, and returns the obstacle until that is known.
+    pub async fn list_store(
+        &mut self,
+        job: &Job,
+        admin: &Admin,
+        listings: &mut Listings,
+        pod: &Pod,
+    ) -> Poll<()> {
+        // A store that cannot be used is a problem of its own.
+        let is_usable = !self.has(pod.node, STORE);
+        if let Some(store) = self.stores.get_mut(&pod.node).filter(|_| is_usable) {
+            match listings.missing_offsets(job, admin, pod).await {
+                Poll::Ready(missing) => store.missing_offsets = missing,
+                Poll::Pending(obstacle) => return Poll::Pending(obstacle),
+            }
+        }
+        Poll::Ready(())
+    }
+
+    fn has(&self, node: NodeId, kind: &str) -> bool {
+        self.found.iter().any(|it| it.node == node && it.kind == kind)
+    }
+
     /// Records the problems of a node that is about to stop.
     pub fn remember(&self, job: &Job, node: NodeId) -> Result<()> {
+        // A pod that has not passed the check may have the wrong store.
+        if let Some(store) = self.stores.get(&node)
+            && job.recall(&key(node))?.is_none()
+        {
+            job.forget(&store_key(node))?;
+            job.remember(&store_key(node), &store.encode())?;
+        }
         let known = self.found.iter().filter(|it| it.node == node || it.follows_leaders);
         job.remember(&key(node), &Vec::from_iter(BTreeSet::from_iter(known.map(|it| &*it.kind))).join(","))
     }
@@ -54,27 +94,48 @@ impl Problems {
         let others = Vec::from_iter(
             self.up.intersection(witnesses).filter(|id| pods.iter().all(|pod| pod.node != **id)),
         );
-        let has = |node: NodeId, kind: &str| self.found.iter().any(|it| it.node == node && it.kind == kind);
         for pod in pods {
             let before = job.recall(&key(pod.node))?.unwrap_or_default();
             let is_known = |kind: &str| before.split(',').chain(accepted.split(',')).any(|it| it == kind);
-            // An outage of something else may begin during the roll.
-            let is_general = |kind: &str| !others.is_empty() && others.iter().all(|id| has(**id, kind));
+            // An outage of something else may begin during the roll. But one pod with another copy of the store makes
+            // all brokers report that.
+            let is_general = |kind: &str| {
+                let is_split = kind == STORE && self.split.contains(&pod.node);
+                !is_split && !others.is_empty() && others.iter().all(|id| self.has(**id, kind))
+            };
+            let lacks_objects = self.stores.get(&pod.node).is_some_and(|it| it.missing_offsets > Some(0));
+            // Whether missing objects are new is decided by their number.
+            let is_counted = |kind: &str| lacks_objects && [TIER_COPIES, TIER_READS].contains(&kind);
             let mut own = self.found.iter().filter(|it| it.node == pod.node);
-            let Some(added) = own.find(|it| !is_known(&it.kind) && !is_general(&it.kind)) else { continue };
+            let (kind, text) = if !is_known(TIER_OBJECTS) && self.has_worse_store(job, pod.node, &others)? {
+                let reported = own.find(|it| it.kind == TIER_COPIES);
+                (TIER_OBJECTS, reported.map_or("its store lacks tiered segments", |it| &it.text))
+            } else {
+                match own.find(|it| !is_known(&it.kind) && !is_general(&it.kind) && !is_counted(&it.kind)) {
+                    Some(added) => (&*added.kind, &*added.text),
+                    None => continue,
+                }
+            };
             let mut remedy = "correct the values, or roll back".to_owned();
             if let Some(map) = &job.record {
-                let (name, kinds) = (annotation(ACCEPTED), format!("{accepted},{}", added.kind));
+                let (name, kinds) = (annotation(ACCEPTED), format!("{accepted},{kind}"));
                 remedy += &format!(
                     "; to continue anyway, run `kubectl annotate configmap {map} --overwrite {name}={}`, and repeat \
                      the upgrade",
                     kinds.trim_start_matches(',')
                 );
             }
-            let cause = format!("the new pod {} adds a problem: {}", pod.name, added.text);
+            let cause = format!("the new pod {} adds a problem: {text}", pod.name);
             return Ok(Some(Error::rejected(cause, remedy)));
         }
         Ok(None)
+    }
+
+    /// Returns whether a node's store lacks more than its predecessor's. If that was down, it had the store of `others`.
+    fn has_worse_store(&self, job: &Job, node: NodeId, others: &[&NodeId]) -> Result<bool> {
+        let recorded = job.recall(&store_key(node))?.as_deref().and_then(StoreState::parse);
+        let before = recorded.as_ref().or_else(|| others.iter().find_map(|id| self.stores.get(id)));
+        Ok(self.stores.get(&node).zip(before).is_some_and(|(now, before)| now.is_worse_than(before)))
     }
 }
 
@@ -91,7 +152,8 @@ pub fn unchecked<'a>(job: &Job, pods: &[&'a Pod]) -> Result<Vec<&'a Pod>> {
 
 /// Records that a pod has passed the check.
 pub fn pass(job: &Job, pod: &Pod) -> Result<()> {
-    job.forget(&key(pod.node))
+    job.forget(&key(pod.node))?;
+    job.forget(&store_key(pod.node))
 }
 
 /// Ends the operator's acceptance of problems.
@@ -101,4 +163,8 @@ pub fn finish(job: &Job) -> Result<()> {
 
 fn key(node: NodeId) -> String {
     format!("problems-{node}")
+}
+
+fn store_key(node: NodeId) -> String {
+    format!("store-{node}")
 }

@@ -24,6 +24,7 @@ use crate::pod::{Pod, State};
 use crate::problems::{self, Problems};
 use crate::release::{Release, Role};
 use crate::step::{Step, by_revision, next_step};
+use crate::tier::Listings;
 
 /// The time limit of one request to the cluster. A broker that has not responded by then does not count as in sync.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
@@ -47,6 +48,7 @@ struct Roll<'a> {
     restarts: HashMap<String, u64>,
     /// Since when each old pod that was down has not joined the cluster again.
     down_since: HashMap<NodeId, Instant>,
+    listings: Listings,
 }
 
 /// Returns once all pods have the current revision and are ready.
@@ -59,6 +61,7 @@ pub async fn run(job: &Job, admin: &Admin) -> Result<()> {
         witnesses: BTreeSet::new(),
         restarts: HashMap::new(),
         down_since: HashMap::new(),
+        listings: Listings::default(),
     };
     job.until(async || roll.advance().await).await?;
     job.done("all pods are up to date and in sync");
@@ -125,7 +128,7 @@ impl Roll<'_> {
         };
         match running.is_empty() {
             true => problems::finish(self.job).map(Poll::Ready),
-            false => self.stop_one(running, controllers.nodes.len(), &found).await.map(Poll::Pending),
+            false => self.stop_one(running, controllers.nodes.len(), found).await.map(Poll::Pending),
         }
     }
 
@@ -142,12 +145,19 @@ impl Roll<'_> {
 
     /// Returns the problems of the nodes, once these new pods add none.
     async fn check_problems(&mut self, unchecked: &[&Pod]) -> Result<Poll<Problems>> {
-        let found = match Problems::read(self.admin).await? {
+        let mut found = match Problems::read(self.admin).await? {
             Poll::Ready(found) => found,
             pending => return Ok(pending),
         };
         if let Some(pod) = unchecked.iter().find(|pod| !found.covers(pod)) {
             return Ok(Poll::Pending(format!("the new pod {} does not respond", pod.name)));
+        }
+        for pod in unchecked {
+            if let Poll::Pending(obstacle) =
+                found.list_store(self.job, self.admin, &mut self.listings, pod).await
+            {
+                return Ok(Poll::Pending(obstacle));
+            }
         }
         if let Some(error) = found.added_by(self.job, unchecked, &self.witnesses)? {
             let has_lasted = self.problem_since.get_or_insert_with(Instant::now).elapsed() >= PROBLEM_TIMEOUT;
@@ -202,7 +212,7 @@ impl Roll<'_> {
     }
 
     /// Stops the next of these running pods if that is safe, and returns what the roll waits for.
-    async fn stop_one(&mut self, mut pods: Vec<&Pod>, voters: usize, found: &Problems) -> Result<String> {
+    async fn stop_one(&mut self, mut pods: Vec<&Pod>, voters: usize, mut found: Problems) -> Result<String> {
         let quorum =
             self.admin.client().within(CHECK_TIMEOUT, "DescribeQuorum", self.admin.describe_quorum());
         let leader = NodeId(QuorumView::new(quorum.await?)?.leader.replica_id);
@@ -215,6 +225,11 @@ impl Roll<'_> {
         pods.truncate(pods.iter().filter(|pod| pod.state != State::Ready).count().max(1));
         let mut obstacles = Vec::new();
         for pod in pods {
+            if let Poll::Pending(obstacle) =
+                found.list_store(self.job, self.admin, &mut self.listings, pod).await
+            {
+                return Ok(obstacle);
+            }
             let verdict = self.can_stop(pod.node, voters).await?;
             if verdict.obstacles.is_empty() {
                 found.remember(self.job, pod.node)?;

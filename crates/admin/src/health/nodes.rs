@@ -4,6 +4,13 @@ use ottla_model::{NodeId, TopicPartition};
 
 use super::Health;
 
+/// The kind of problem of a broker that cannot use its store.
+pub const STORE: &str = "store";
+/// The kind of problem of an object that a reader has found missing or damaged.
+pub const TIER_READS: &str = "tier_reads";
+/// The kind of problem of a replica that cannot be tiered, or whose objects are missing.
+pub const TIER_COPIES: &str = "tier_copies";
+
 /// A problem of one node.
 #[derive(Clone, Debug)]
 pub struct NodeProblem {
@@ -33,10 +40,10 @@ impl Health {
         let of_leader =
             |node, kind, text| NodeProblem { follows_leaders: true, ..NodeProblem::new(node, kind, text) };
         for (id, store) in &self.tiers.stores {
-            problems.extend(store.damages.iter().map(|it| of_leader(*id, "tier_reads", damage(it))));
+            problems.extend(store.damages.iter().map(|it| of_leader(*id, TIER_READS, damage(it))));
         }
         for ((of, id), cause) in &self.tiers.problems {
-            problems.push(of_leader(*id, "tier_copies", untiered(of, *id, cause)));
+            problems.push(of_leader(*id, TIER_COPIES, untiered(of, *id, cause)));
         }
         (self.tiers_pending == 0).then_some(problems)
     }
@@ -50,7 +57,7 @@ impl Health {
                 true => format!("broker {id} leaves the object store {location} unchanged: {cause}"),
                 false => format!("the object store {location} is unavailable to broker {id}: {cause}"),
             };
-            problems.push(NodeProblem::new(*id, "store", text));
+            problems.push(NodeProblem::new(*id, STORE, text));
         }
         for (id, topic) in &self.untiering {
             let text = format!(

@@ -5,6 +5,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 
+use ottla_admin::scrub::TierListing;
+use ottla_client::blocking::block_on;
+use ottla_client::{Admin, ClientConfig};
+use ottla_model::NodeId;
 use ottla_poll::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -142,6 +146,28 @@ fn hint_of_a_tiered_node_leads_to_a_record_in_the_store_and_health_shows_its_los
     );
     let _ = consumer.kill();
     consumer.wait().unwrap();
+}
+
+#[test]
+fn requested_listing_counts_the_offsets_that_the_store_has_lost_since_the_start() {
+    let home = Home::new();
+    let dev = Dev::start(&home, "--data data");
+    dev.follow_hint();
+    dev.partition(|it| it["local_start"] == 1);
+    let admin = Admin::new(&ClientConfig::new(&dev.bootstrap)).unwrap();
+    let list = || {
+        block_on(admin.metadata()).unwrap();
+        block_on(TierListing::start(admin.client(), NodeId(1))).unwrap();
+        until(|| {
+            Some(block_on(TierListing::fetch(admin.client(), NodeId(1))).unwrap())
+                .filter(|it| it.pending == 0)
+        })
+    };
+    assert_eq!(list(), TierListing { pending: 0, failed: 0, missing_offsets: 0 });
+    assert!(home.shell("rm data-tier/events-*/0/*.log").status().unwrap().success());
+    assert_eq!(list(), TierListing { pending: 0, failed: 0, missing_offsets: 1 });
+    dev.unhealthy("", "the store lacks 1 segment");
+    assert!(dev.get("/health/ready?in-sync=true").contains("200 OK"));
 }
 
 #[test]

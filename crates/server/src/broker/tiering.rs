@@ -58,6 +58,7 @@ pub use self::backup::{BackupStatus, Part as BackupPart};
 pub use self::claim::Survey;
 pub use self::conflict::Side;
 use self::leases::SharedLeases;
+pub use self::missing::Listing;
 use self::orphans::Orphans;
 use self::ownership::Doubt;
 pub use self::rebuild::Rebuild;
@@ -159,9 +160,7 @@ impl Tiering {
 
     /// Returns the missing and damaged objects that the readers of this broker's replicas have needed recently.
     pub fn damages(&self) -> Vec<Arc<str>> {
-        let replicas = self.replicas.lock();
-        let tiered = replicas.values().filter(|it| !it.is_removed() && it.handle.view().is_tiered());
-        tiered.flat_map(|it| it.remote.damages()).take(DAMAGES_MAX).collect()
+        self.tiered_replicas().iter().flat_map(|it| it.remote.damages()).take(DAMAGES_MAX).collect()
     }
 
     /// Returns whether the store is confirmed as the cluster's.
@@ -203,6 +202,12 @@ impl Tiering {
                 status => status,
             });
         statuses.collect()
+    }
+
+    /// Returns the replicas of the tiered topics.
+    pub fn tiered_replicas(&self) -> Vec<Arc<TieredReplica>> {
+        let replicas = self.replicas.lock();
+        replicas.values().filter(|it| !it.is_removed() && it.handle.view().is_tiered()).cloned().collect()
     }
 
     /// Returns whether a tiered replica has yet to list its objects after a pass of the scrub, and starts that at once.

@@ -27,6 +27,9 @@ pub const TESTS: &[Named] = &[
     ("chart_lost_volumes", || on_cluster(mishaps::empty_voters_form_no_quorum)),
     ("chart_failed_upgrades", || on_cluster(mishaps::failed_upgrades_leave_each_pod_its_statefulset)),
     ("chart_wrong_store", || on_cluster(mishaps::roll_stops_at_a_pod_that_adds_a_problem)),
+    ("chart_incomplete_store", || {
+        on_cluster(mishaps::roll_stops_at_an_incomplete_store_but_not_at_an_object_that_was_missing)
+    }),
     ("chart_failed_tier", || on_cluster(mishaps::failed_start_of_tiered_storage_is_rolled_back)),
     ("chart_client_side", || on_cluster(mishaps::rollback_passes_a_crashing_pod_without_server_side_apply)),
     ("chart_rendered", || on_cluster(mishaps::rendered_manifests_start_a_cluster_but_run_no_job)),

@@ -11,6 +11,14 @@ pub const ACTION_ACCEPT_LOSS: i8 = 2;
 /// Lists the files that are kept aside in [`ScrubResponse::damage`], and nothing else. Needs DESCRIBE on the cluster.
 pub const ACTION_LIST_KEPT: i8 = 3;
 
+/// Makes every selected tiered replica list its objects again, and responds as [`ACTION_TIER_STATUS`] does. Needs ALTER
+/// on the cluster.
+pub const ACTION_LIST_TIER: i8 = 4;
+/// Describes those listings, and nothing else. [`ScrubResponse::damage`] has the offsets of the segments that the store
+/// lacks, `pending_replicas` counts the listings that have not ended, and `offline_replicas` those that have failed.
+/// Needs DESCRIBE on the cluster.
+pub const ACTION_TIER_STATUS: i8 = 5;
+
 /// A kept file with batches that were removed from a log.
 pub const KEPT_RECORDS: &str = "records";
 /// An empty kept file, for offsets without which a log is served.

@@ -1,12 +1,13 @@
 //! Finds the segments that the catalog lists and the store lacks, by listing a partition's folder.
 //!
-//! Every replica does that after each pass of its scrub, so that a later leader knows the outcome too. A leader also
-//! does it on a suspicion, and repeats it for as long as it reports a segment. A listing that fails, or that is not of
-//! the confirmed store, changes nothing.
+//! Every replica does that after each pass of its scrub and on request, because brokers may have different stores during
+//! a roll. A leader also does it on a suspicion. A replica repeats it for as long as it reports a segment. A listing that
+//! fails, or that is not of the confirmed store, changes nothing.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use ottla_model::{Millis, Uuid};
+use ottla_model::{Millis, Offset, Uuid};
 use ottla_tier::{RemoteSegment, SegmentState, Tier, missing_object, offset_ranges};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -28,6 +29,30 @@ struct State {
     /// The last pass of the scrub that an attempt has followed.
     scrub_pass: Option<Millis>,
     attempted_at: Option<Instant>,
+    /// The number of requests for a listing, and that of those which an attempt has followed.
+    requests: u64,
+    served_requests: u64,
+    /// Whether the last attempt has failed, although the broker may list.
+    has_failed: bool,
+}
+
+/// The state of a requested listing.
+pub enum Listing {
+    Pending,
+    Failed,
+    /// The store is known to lack the segments with these offsets.
+    Lacks(Vec<Range<Offset>>),
+}
+
+impl State {
+    /// Returns the missing segments that the replica still needs.
+    fn missing<'a>(&self, handle: &PartitionHandle, tier: &'a Tier) -> Vec<&'a RemoteSegment> {
+        if self.objects.is_empty() {
+            return Vec::new();
+        }
+        let needed = tier.segments_from(tier.first_offset().max(handle.log_start_offset()));
+        needed.iter().map(|it| &**it).filter(|it| self.objects.contains_key(&it.id)).collect()
+    }
 }
 
 impl MissingSegments {
@@ -38,6 +63,9 @@ impl MissingSegments {
             is_suspected: false,
             scrub_pass,
             attempted_at: None,
+            requests: 0,
+            served_requests: 0,
+            has_failed: false,
         }))
     }
 
@@ -52,15 +80,25 @@ impl MissingSegments {
         self.0.lock().scrub_pass != last_pass
     }
 
-    /// Describes the missing segments of a leader's `tier`, if there are any.
+    /// Makes a listing due at once.
+    pub fn request(&self) {
+        self.0.lock().requests += 1;
+    }
+
+    /// Returns the state of the last requested listing. `tier` is `None` until the catalog has been read.
+    pub fn listing(&self, handle: &PartitionHandle, tier: Option<&Tier>) -> Listing {
+        let state = self.0.lock();
+        match tier {
+            _ if state.served_requests < state.requests => Listing::Pending,
+            Some(tier) if !state.has_failed => Listing::Lacks(offset_ranges(state.missing(handle, tier))),
+            _ => Listing::Failed,
+        }
+    }
+
+    /// Describes the missing segments of `tier`, if there are any.
     pub fn problem(&self, handle: &PartitionHandle, tier: &Tier) -> Option<String> {
         let state = self.0.lock();
-        if state.objects.is_empty() || !handle.leadership().leads {
-            return None;
-        }
-        let needed = tier.segments_from(tier.first_offset().max(handle.log_start_offset()));
-        let missing: Vec<&RemoteSegment> =
-            needed.iter().map(|it| &**it).filter(|it| state.objects.contains_key(&it.id)).collect();
+        let missing = state.missing(handle, tier);
         let (key, end) = (&state.objects[&missing.first()?.id], missing.last()?.end);
         let (count, ranges) = (missing.len(), offset_ranges(missing));
         let named = ranges.iter().take(RANGES_MAX).map(|it| format!("{} to {}", it.start, it.end + -1));
@@ -78,24 +116,27 @@ impl MissingSegments {
     pub async fn update(&self, shared: &Shared, handle: &PartitionHandle) -> bool {
         let problem = || handle.remote().and_then(|it| self.problem(handle, &*it.tier()?));
         let (scrub_pass, was_reported) = (handle.view().scrub_state().last_pass, problem().is_some());
-        {
+        let requests = {
             let state = &mut *self.0.lock();
             let has_rested = state.attempted_at.is_none_or(|at| at.elapsed() >= shared.config.task_interval);
             let may_repeat = has_rested && shared.ownership.is_confirmed();
-            if state.scrub_pass == scrub_pass && !(may_repeat && (state.is_suspected || was_reported)) {
+            let is_due = state.scrub_pass != scrub_pass || state.served_requests < state.requests;
+            if !(is_due || may_repeat && (state.is_suspected || was_reported)) {
                 return false;
             }
             (state.is_suspected, state.attempted_at) = (false, Some(Instant::now()));
-        }
+            state.requests
+        };
         let found = find(shared, handle).await;
         let has_changed = {
             let state = &mut *self.0.lock();
-            state.scrub_pass = scrub_pass;
+            (state.scrub_pass, state.served_requests) = (scrub_pass, requests);
+            state.has_failed = found.as_ref().is_err_and(|error| !error.is_denied_listing());
             match found {
                 Ok(objects) => std::mem::replace(&mut state.objects, objects) != state.objects,
                 Err(error) => {
                     debug!(partition = %handle.name, %error, "cannot look for missing segments");
-                    state.is_suspected |= !error.is_denied_listing();
+                    state.is_suspected |= state.has_failed;
                     false
                 }
             }

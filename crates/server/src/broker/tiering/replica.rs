@@ -25,7 +25,7 @@ use super::copier::Copier;
 use super::deletion::{self, Reason, is_tier_disabled};
 use super::failures::{Failures, PAUSE};
 use super::log_start;
-use super::missing::MissingSegments;
+use super::missing::{Listing, MissingSegments};
 use super::recovery::{self, Checks};
 use super::release::Release;
 use super::restart::Restarts;
@@ -135,6 +135,17 @@ impl TieredReplica {
             self.listing_due.notify_one();
         }
         is_pending
+    }
+
+    /// Starts a listing of the replica's objects.
+    pub fn request_listing(&self) {
+        self.missing.request();
+        self.listing_due.notify_one();
+    }
+
+    /// Returns the state of the last requested listing.
+    pub fn listing(&self) -> Listing {
+        self.missing.listing(&self.handle, self.remote.tier().as_deref())
     }
 
     /// Runs until there is nothing left to do, and `forget` confirms that.

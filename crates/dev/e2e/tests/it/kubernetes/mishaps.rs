@@ -96,8 +96,15 @@ pub fn failed_upgrades_leave_each_pod_its_statefulset(kube: &Kubernetes) -> Resu
     load.verify()
 }
 
-/// The store is a directory on a further claim, which all pods mount.
-pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> {
+/// Returns the values for a store in the directory `/tier/NAME`.
+fn store(name: &str) -> String {
+    format!(
+        r"config.remote\.log\.storage\.system\.enable=true,config.remote\.storage\.url=file:///tier/{name}"
+    )
+}
+
+/// Installs a release whose topic `tiered` has segments in the store `demo`, on a further claim that all pods mount.
+fn install_tiered(kube: &Kubernetes) -> Result<Release<'_>> {
     let release = Release::install(kube, QUICK)?;
     let storage = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     kube.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "tier"}, "spec": storage}))?;
@@ -107,11 +114,6 @@ pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> 
     });
     let patch = json!({"spec": {"template": {"spec": pod}}});
     kube.shell(&format!("kubectl patch statefulset demo-ottla-controller --patch '{patch}'"))?;
-    let store = |name: &str| {
-        format!(
-            r"config.remote\.log\.storage\.system\.enable=true,config.remote\.storage\.url=file:///tier/{name}"
-        )
-    };
     release.roll(&format!(r"{},config.remote\.log\.manager\.task\.interval\.ms=1000", store("demo")))?;
     release
         .ottla("topics create tiered --config remote.storage.enable=true --config segment.bytes=1048576")?;
@@ -119,6 +121,45 @@ pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> 
     eventually_within(TIMEOUT, || {
         kube.shell("kubectl exec demo-ottla-controller-0 -- find /tier -name '*.log' | grep tiered")
     })?;
+    Ok(release)
+}
+
+pub fn roll_stops_at_an_incomplete_store_but_not_at_an_object_that_was_missing(
+    kube: &Kubernetes,
+) -> Result<()> {
+    let release = install_tiered(kube)?;
+    let in_pod =
+        |script: &str| kube.shell(&format!("kubectl exec demo-ottla-controller-0 -- sh -ec '{script}'"));
+    eventually_within(TIMEOUT, || {
+        let partition = &release.json("topics describe tiered")?[0]["partitions"][0];
+        ensure!(
+            partition["copy_lag_segments"] == 0 && partition["last_tiered"].as_i64() > Some(0),
+            "{partition}"
+        );
+        Ok(())
+    })?;
+    let load = release.load("incomplete-store", "")?;
+
+    // Nothing has noticed this loss when the roll begins.
+    in_pod("set -- /tier/demo/tiered-*/0/*.log; test $# -gt 1; rm $1")?;
+    let before = release.containers()?;
+    kube.shell(&upgrade("podAnnotations.restart=a"))?;
+    ensure!(release.restarted_since(&before)? == 3, "a pod is still old");
+
+    // The copy has the marker and the leases, and lacks more than that object.
+    in_pod("cp -r /tier/demo /tier/copy; rm -r /tier/copy/tiered-*")?;
+    let before = release.containers()?;
+    for _ in 0..2 {
+        kube.fails(&upgrade(&format!("{},upgrade.timeout=2m", store("copy"))), "the store lacks")?;
+        ensure!(release.restarted_since(&before)? == 1, "the incomplete store has reached a second pod");
+    }
+    kube.shell(&upgrade(&format!("{},podAnnotations.restart=b", store("demo"))))?;
+    ensure!(release.restarted_since(&before)? == 3, "a pod is still old");
+    load.verify()
+}
+
+pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> {
+    let release = install_tiered(kube)?;
     let (load, before) = (release.load("wrong-store", "")?, release.containers()?);
     // The successor of the StatefulSet keeps the mount.
     kube.shell(&upgrade("storage.size=12Gi"))?;

@@ -12,9 +12,9 @@ use ottla_commit_log::{Damage, DamageKind, Doubt, KeptFile, LogDir, LogView, Pro
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::scrub::{
-    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_LOST_END, CAUSE_LOST_LOG,
-    CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING, KEPT_RECORDS, KEPT_UNKNOWN, ScrubDamage, ScrubDirectory,
-    ScrubLoss, ScrubRequest, ScrubResponse,
+    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_LIST_TIER, ACTION_RUN, ACTION_STATUS, ACTION_TIER_STATUS,
+    CAUSE_LOST_END, CAUSE_LOST_LOG, CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING, KEPT_RECORDS, KEPT_UNKNOWN,
+    ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest, ScrubResponse,
 };
 use ottla_record::control::TransactionResult;
 use ottla_replication::repair::Consent;
@@ -25,6 +25,7 @@ use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::log_dirs::checkpoint_all;
+use crate::broker::tiering::Listing;
 
 const METADATA_CAUSE: &str = "the metadata log is not repaired automatically";
 
@@ -45,8 +46,11 @@ pub async fn handle(broker: &Arc<Broker>, context: &RequestContext, request: Scr
             response.damage = loops::run_long_here(|| list_kept(broker, access.quiet(), &selection));
             return response;
         }
-        ACTION_RUN | ACTION_ACCEPT_LOSS if !access.allows_cluster(Operation::Alter) => {
+        ACTION_RUN | ACTION_ACCEPT_LOSS | ACTION_LIST_TIER if !access.allows_cluster(Operation::Alter) => {
             Err((ErrorCode::ClusterAuthorizationFailed, "This needs ALTER on the cluster.".to_owned()))
+        }
+        ACTION_LIST_TIER | ACTION_TIER_STATUS => {
+            return describe_listings(broker, access.quiet(), &selection, request.action);
         }
         ACTION_RUN => loops::run_long_here(|| run(broker, context, &selection)),
         ACTION_ACCEPT_LOSS => accept_loss(broker, context, &request, &mut response).await,
@@ -161,6 +165,39 @@ fn list_kept(broker: &Broker, access: Access<'_>, selection: &Selection<'_>) -> 
             })
     };
     online_dirs(broker).iter().flat_map(LogDir::kept_files).filter_map(entry).collect()
+}
+
+fn describe_listings(
+    broker: &Broker,
+    access: Access<'_>,
+    selection: &Selection<'_>,
+    action: i8,
+) -> ScrubResponse {
+    let mut response = ScrubResponse::default();
+    for replica in broker.tiering.iter().flat_map(|it| it.tiered_replicas()) {
+        let name = &replica.handle.name;
+        if !selection.has(&name.topic, name.partition)
+            || !access.allows_topic(Operation::Describe, &name.topic)
+        {
+            continue;
+        } else if action == ACTION_LIST_TIER {
+            replica.request_listing();
+        }
+        response.replicas += 1;
+        match replica.listing() {
+            Listing::Pending => response.pending_replicas += 1,
+            Listing::Failed => response.offline_replicas += 1,
+            Listing::Lacks(ranges) => response.damage.extend(ranges.into_iter().map(|offsets| ScrubDamage {
+                topic: Str::from(&*name.topic),
+                partition_index: name.partition,
+                first_offset: offsets.start.0,
+                last_offset: offsets.end.0 - 1,
+                kind: DamageKind::Gap.name().into(),
+                ..Default::default()
+            })),
+        }
+    }
+    response
 }
 
 fn online_dirs(broker: &Broker) -> Vec<LogDir> {
