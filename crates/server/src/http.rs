@@ -28,9 +28,9 @@ use tracing::info;
 
 use self::in_sync::InSync;
 pub use self::port::{ServicePort, ServicePorts};
-use crate::broker::notices::Subject::ListenerAtStart;
 use crate::config::{HTTP_LISTENER, HttpConfig};
 use crate::controller::QuorumStatus;
+use crate::findings::{self, Severity};
 use crate::metrics::{self, Scrape, Sources};
 use crate::roles::MetricsSource;
 
@@ -228,6 +228,10 @@ impl Routes {
         let node = &self.sources.get().ok_or("the node is opening its log directories")?.node;
         let is_broker = node.broker().context.config.roles.broker;
         let image = node.image();
+        let obstacle = findings::of_node(node, quorum).into_iter().find_map(|it| match it.severity {
+            Severity::NotReady(reason) => Some(reason),
+            _ => None,
+        });
         Err(match (quorum, image.cluster.broker(node.id())) {
             _ if phase == Phase::Stopping => "the node is stopping",
             (None, _) => "the quorum thread does not respond",
@@ -237,9 +241,7 @@ impl Routes {
             _ if !is_broker => return Ok(()),
             (_, None) => "the broker has been unregistered; restart it",
             (_, Some(known)) if known.fenced => "the broker is fenced",
-            _ if node.broker().context.notices.all().keys().any(|it| matches!(it, ListenerAtStart(_))) => {
-                "a listener is not open"
-            }
+            _ if let Some(reason) = obstacle => reason,
             _ if node.broker().session.has_expired(Instant::now()) => {
                 "the controller has accepted no heartbeat for broker.session.timeout.ms"
             }
@@ -247,14 +249,21 @@ impl Routes {
         })
     }
 
-    /// Returns why the node is not ready. With `in-sync=true` in the query, a broker must also be in its ISRs.
+    /// Returns why the node is not ready. With `in-sync=true` in the query, a broker must also be in its ISRs, and a
+    /// voter must have its vote.
     async fn check_ready(&self, query: &str) -> Result<(), String> {
-        self.readiness(self.quorum_status().await.as_ref())?;
-        let node = &self.sources.get().expect("invariant: a node that is ready has its sources").node;
-        match query.split('&').any(|parameter| parameter == "in-sync=true") {
-            true => in_sync::check_now(&node.image(), node.id()),
-            false => Ok(()),
+        let quorum = self.quorum_status().await;
+        self.readiness(quorum.as_ref())?;
+        if !query.split('&').any(|parameter| parameter == "in-sync=true") {
+            return Ok(());
         }
+        let node = &self.sources.get().expect("invariant: a node that is ready has its sources").node;
+        for finding in findings::of_node(node, quorum.as_ref()) {
+            if let Severity::NotInSync(reason) = finding.severity {
+                return Err(reason.into());
+            }
+        }
+        in_sync::check_now(&node.image(), node.id())
     }
 
     /// Returns why the node has not been in sync since it started, if it has not.

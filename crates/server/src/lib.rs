@@ -14,6 +14,7 @@ pub mod controller;
 mod counters;
 pub mod development;
 pub mod environment;
+mod findings;
 pub mod http;
 pub mod metadata;
 mod metrics;

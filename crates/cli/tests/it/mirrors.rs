@@ -340,6 +340,23 @@ fn create_checks_the_source_and_nothing_shows_a_credential() {
 }
 
 #[test]
+fn health_has_a_note_while_a_mirrors_source_is_down_and_stays_healthy() {
+    let (mut source, site) = (broker(), Site::start());
+    prints(&source.bootstrap_servers(), "topics create t -p 1");
+    site.mirror(&source.bootstrap_servers());
+    prints(&site.at, "mirrors start m t");
+    let has_note = || {
+        prints(&site.at, "cluster health --timeout 60s")
+            .contains("mirror m has partitions that do not advance (t-0: ")
+    };
+    until(|| !has_note());
+    block_on(source.kill());
+    until(has_note);
+    block_on(source.restart());
+    until(|| !has_note());
+}
+
+#[test]
 fn silent_source_delays_no_other_mirror() {
     let (source, site, silent) = (broker(), Site::start(), TcpListener::bind("127.0.0.1:0").unwrap());
     let (from, to) = (&source.bootstrap_servers(), &site.at);

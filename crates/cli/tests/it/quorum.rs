@@ -24,6 +24,14 @@ fn directory_of_voter(bootstrap: &str, id: i64) -> Option<String> {
     Some(voter["directory"].as_str()?.to_owned())
 }
 
+/// Returns the status of a node's `/health/ready`.
+fn readiness(node: &Node, query: &str) -> u16 {
+    let url = node.log.split_once("serving HTTP at ").unwrap().1.split_whitespace().next().unwrap();
+    let request =
+        ureq::get(format!("{url}/health/ready{query}")).config().proxy(None).http_status_as_error(false);
+    request.build().call().unwrap().status().as_u16()
+}
+
 #[test]
 fn combined_node_is_removed_and_added_by_its_id() {
     let mut cluster = block_on(TestCluster::start());
@@ -55,7 +63,7 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
     let start = || {
         let (home, [address]) = (Home::new(), ottla_ports::free_ports().unwrap());
         let properties = format!(
-            "node.id=4\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
+            "http.listener=127.0.0.1:0\nnode.id=4\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
              listeners=CONTROLLER://{address}\ncontroller.quorum.bootstrap.servers={quorum}\n"
         );
         fs::write(home.path().join("p"), properties).unwrap();
@@ -72,13 +80,17 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
         (node, directory, home)
     };
     let (mut old, old_directory, _home) = start();
+    until(|| readiness(&old, "?in-sync=true") == 200);
     change(&bootstrap, "quorum add-voter 4");
     assert_eq!(directory_of_voter(&bootstrap, 4).as_ref(), Some(&old_directory));
     old.stop(Signal::KILL);
 
     let (mut new, new_directory, _home) = start();
     remarks(&bootstrap, "quorum add-voter 4", 1, &format!("has the former directory {old_directory}"));
+    until(|| readiness(&new, "") == 200);
+    assert_eq!(readiness(&new, "?in-sync=true"), 503);
     change(&bootstrap, "quorum remove-voter 4 --yes");
+    until(|| readiness(&new, "?in-sync=true") == 200);
     let (_twin, twin_directory, _home) = start();
     let output = run(&bootstrap, "quorum add-voter 4");
     let named = [&old_directory, &new_directory, &twin_directory].map(|id| stderr(&output).contains(id));

@@ -146,7 +146,8 @@ macro_rules! findings {
                 }
             }
 
-            fn text(self) -> &'static str {
+            /// Returns the finding without its items.
+            pub fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
                 }

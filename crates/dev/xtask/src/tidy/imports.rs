@@ -30,6 +30,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "telemetry",
             "broker",
             "roles",
+            "findings",
             "api",
             "net",
             "metrics",

@@ -17,7 +17,7 @@ use crate::api::access::Access;
 use crate::broker::Broker;
 use crate::broker::notices::Subject;
 use crate::broker::partition::PartitionHandle;
-use crate::quorum::moved_voter;
+use crate::findings::{Finding, Severity, of_node};
 use crate::roles::Node;
 
 /// How long a finding waits for another node or thread. The check must end although those fail.
@@ -33,28 +33,18 @@ pub async fn collect(node: &Node, access: Access<'_>) -> Vec<NodeFinding> {
             findings.push(NodeFinding { kind: kind.into(), is_problem, message: message.into() });
         }
     };
-    for (subject, message) in broker.context.notices.all() {
-        match subject {
-            Subject::ListenerAtStart(_) | Subject::AddedListener(_) => add("listener", true, message),
-            Subject::Tokens => add("tokens", false, message),
-            Subject::DeadLetters { group, .. } if !access.allows_group(DescribeConfigs, &group) => {}
-            Subject::DeadLetters { .. } => add("dead_letters", false, message),
-        }
-    }
-    for (listener, _) in node.security().usable_keys().into_iter().filter(|(_, is_usable)| !is_usable) {
-        let message = format!(
-            "listener {listener} of node {id} has no signing keys, so no token logs in there; its log says why it \
-             cannot load the JWKS"
-        );
-        add("signing_keys", true, message);
-    }
-    if let Ok(Ok(status)) = timeout(WAIT_MAX, node.controller().quorum_status()).await
-        && !status.has_live_leader
-    {
-        moved_voter(config, &status.voters).into_iter().for_each(|it| add("voter_address", true, it));
+    let quorum = timeout(WAIT_MAX, node.controller().quorum_status()).await.ok().and_then(Result::ok);
+    for Finding { kind, severity, message } in of_node(node, quorum.as_ref()) {
+        add(kind, severity != Severity::Note, message);
     }
     if !config.roles.broker {
         return findings;
+    }
+    for (subject, message) in broker.context.notices.all() {
+        if matches!(subject, Subject::DeadLetters { group, .. } if access.allows_group(DescribeConfigs, &group))
+        {
+            add("dead_letters", false, message);
+        }
     }
     for message in timeout(WAIT_MAX, hindered_replicas(broker, access)).await.unwrap_or_default() {
         add("replica", false, message);
