@@ -124,8 +124,22 @@ pub enum LoginFailure {
     Rejected,
     /// The cluster does not respond now.
     Unavailable,
-    /// The service cannot connect, for example because it does not trust the brokers.
+    /// The service and the brokers do not complete a TLS handshake.
+    Handshake,
+    /// The service cannot connect for another reason.
     Misconfigured,
+}
+
+impl LoginFailure {
+    /// Returns the failure that an error of a person's client means.
+    pub fn of(error: &Error) -> Self {
+        match error {
+            _ if error.is_tls_rejection() => Self::Handshake,
+            _ if error.is_authentication() => Self::Rejected,
+            _ if error.is_retriable() => Self::Unavailable,
+            _ => Self::Misconfigured,
+        }
+    }
 }
 
 /// The reason why credentials are not sent to the brokers.
@@ -214,7 +228,7 @@ impl Credentials {
             }
             None => builder.sasl_plain(&self.user, self.secret.expose()),
         };
-        Ok(builder.build()?)
+        Ok(builder.build()?.trusting(service.trust_source()))
     }
 }
 
@@ -222,7 +236,7 @@ impl Credentials {
 pub struct FailureLog {
     service: &'static str,
     /// The time of the last warning of each [`LoginFailure`].
-    warned: Mutex<[Option<Instant>; 3]>,
+    warned: Mutex<[Option<Instant>; 4]>,
 }
 
 impl FailureLog {
@@ -234,11 +248,7 @@ impl FailureLog {
     /// Logs the error of a client with these credentials, and returns what their owner may learn of it. The line is at
     /// debug level if the same failure was logged recently.
     pub fn record(&self, credentials: &Credentials, address: IpAddr, error: &Error) -> LoginFailure {
-        let failure = match error {
-            _ if error.is_authentication() => LoginFailure::Rejected,
-            _ if error.is_retriable() => LoginFailure::Unavailable,
-            _ => LoginFailure::Misconfigured,
-        };
+        let failure = LoginFailure::of(error);
         let (service, user) = (self.service, ottla_auth::quote(&credentials.user));
         match self.is_due(failure) {
             true => warn!("the {service} login of {user} from {address} failed: {error}"),

@@ -52,23 +52,29 @@ impl Certificate {
     }
 }
 
+/// Returns the config of a client for the callers of a node's service. It trusts what the listener trusts.
+pub fn client_at(access: &ClientAccess) -> Result<ClientConfig, String> {
+    let config = ClientConfig::from_pairs(access.configs.clone()).map_err(|error| error.to_string())?;
+    Ok(config.trusting(access.trust.clone()))
+}
+
 /// Returns how and where the users of a node's service log in, or why they cannot use it. `access` is the way to its
 /// most protected listener.
 pub fn identity_at(access: &ClientAccess, logins: &Logins) -> Result<(Identity, Routes), String> {
     let listener = &access.endpoint.listener;
-    if !access.requires_certificate && !access.endpoint.protocol.is_sasl() {
+    if access.admits_anonymous() {
         return Ok((Identity::Shared, Routes::default()));
     }
     let mut routes = Vec::new();
     for mechanism in MECHANISMS {
         for (_, at) in logins.listeners.iter().filter(|(offered, _)| offered == mechanism) {
-            let client = ClientConfig::from_pairs(at.configs.clone()).map_err(|it| it.to_string())?;
-            routes.push(Route { mechanism, client, excluded: at.excluded.clone() });
+            routes.push(Route { mechanism, client: client_at(at)?, excluded: at.excluded.clone() });
         }
     }
     let mut offered = Vec::from_iter(routes.iter().map(|it| it.mechanism));
     offered.dedup();
     match offered.is_empty() && logins.refusal.is_none() {
+        true if !access.is_open => Err(format!("the listener {listener} is not open")),
         true if access.requires_certificate => {
             Err(format!("the listener {listener} requires a client certificate"))
         }

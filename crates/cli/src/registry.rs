@@ -11,7 +11,7 @@ use ottla_commands::connect::{self, Options};
 use ottla_commands::exit::usage;
 use ottla_commands::interrupt::Interrupt;
 use ottla_http::{HttpAddress, HttpListener, Limits};
-use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
+use ottla_registry::{AccessConfig, LocalRights, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use tracing::{info, warn};
 
@@ -31,10 +31,10 @@ pub struct Args {
     /// The size of the largest schema that can be registered
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1 << 24))]
     max_schema_bytes: u32,
-    /// Do not require Kafka logins, although the client config uses SASL
+    /// Do not require Kafka logins, and allow all changes from this machine
     #[arg(long)]
     no_login: bool,
-    /// Allow changes from other machines even if there is no login
+    /// Without a login, allow all changes, also from other machines
     #[arg(long)]
     anonymous_writes: bool,
     /// Also serve HTTP produce and fetch, on this address
@@ -61,6 +61,11 @@ pub fn run(args: &Args) -> Result<()> {
             "the proxy's callers would act with the credentials of the client config; add --anonymous-proxy to allow that",
         );
     }
+    let local_rights = match (args.no_login, lends_credentials) {
+        (true, _) => LocalRights::All,
+        (false, true) => LocalRights::None,
+        (false, false) => LocalRights::OfAnonymous,
+    };
     let (name, level) = (args.topic.clone(), args.compatibility_level);
     let topic =
         TopicConfig { client: client.clone(), name, level, schema_bytes_max, replication_factor: None };
@@ -80,6 +85,7 @@ pub fn run(args: &Args) -> Result<()> {
                     routes: Default::default(),
                     address,
                     allows_anonymous,
+                    local_rights,
                     addresses,
                 },
             ))

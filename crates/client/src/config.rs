@@ -101,6 +101,7 @@ pub struct ClientConfig {
     values: BTreeMap<&'static str, Secret>,
     tokens: Option<Tokens>,
     loaded: Option<security::Loaded>,
+    trust: Option<security::Trust>,
     caller: Option<security::Caller>,
 }
 
@@ -121,6 +122,7 @@ impl ClientConfig {
             values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.into())]),
             tokens: None,
             loaded: None,
+            trust: None,
             caller: None,
         }
     }

@@ -178,6 +178,18 @@ impl Error {
         }
     }
 
+    /// Returns whether this is a failed authentication in which TLS has rejected one side, before any SASL exchange.
+    #[doc(hidden)]
+    pub fn is_tls_rejection(&self) -> bool {
+        match self {
+            Self::Authentication { reason, .. } => reason.starts_with(ottla_rpc::TLS_FAILURE),
+            Self::Abortable(cause) | Self::Fatal(cause) | Self::TimedOut { last: Some(cause), .. } => {
+                cause.is_tls_rejection()
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the same call may succeed later: a lost connection, a timeout, a full buffer, or an error code
     /// that Kafka defines as retriable.
     pub fn is_retriable(&self) -> bool {

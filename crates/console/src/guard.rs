@@ -192,9 +192,10 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
     }
 }
 
-/// Rejects a field that is too long for a request. A record and the plan of a reset are not sent as strings.
+/// Rejects a field that is too long for a request. A record, a schema and the plan of a reset are not sent as strings.
 fn check_lengths(visit: &Visit) -> Result<(), Failure> {
-    let is_long = |(name, value): &&(String, String)| value.len() > FIELD_BYTES_MAX && name != "plan";
+    let is_exempt = |name: &str| name == "plan" || (&*visit.path, name) == ("/schema/register", "schema");
+    let is_long = |(name, value): &&(String, String)| value.len() > FIELD_BYTES_MAX && !is_exempt(name);
     let fields = visit.params.fields.iter().filter(|_| !visit.path.ends_with("/produce"));
     match visit.params.captures.iter().chain(fields).find(is_long) {
         Some((name, _)) => {

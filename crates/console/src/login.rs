@@ -118,6 +118,10 @@ fn describe(failure: LoginFailure) -> Failure {
         LoginFailure::Unavailable => {
             (StatusCode::GATEWAY_TIMEOUT, "The cluster does not respond. The console's log has the cause.")
         }
+        LoginFailure::Handshake => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "The console's TLS handshake with the cluster fails. Its log has the cause.",
+        ),
         LoginFailure::Misconfigured => {
             (StatusCode::BAD_GATEWAY, "The console cannot connect to the cluster. Its log has the cause.")
         }

@@ -1,7 +1,7 @@
 //! Decides who a caller is, and what it may change.
 //!
-//! With SASL, HTTP Basic and Bearer credentials are Kafka logins. Without it, a caller is trusted only if it is on this
-//! machine, or if the operator has allowed anonymous use.
+//! With SASL, HTTP Basic and Bearer credentials are Kafka logins. Without it, a caller on this machine is
+//! `User:ANONYMOUS`, and any other may change nothing, unless the operator has allowed anonymous use.
 
 mod logins;
 mod producers;
@@ -26,8 +26,10 @@ pub use self::producers::Lease;
 pub use self::sessions::Session;
 use self::sessions::Sessions;
 use crate::call::Call;
-use crate::describe::{cluster_operations, describe_topic};
+use crate::describe::{cluster_operations, describe_topic, lacks_authorizer};
 use crate::error::{ApiError, FORBIDDEN};
+
+const ALLOW_ANONYMOUS: &str = "Set schema.registry.anonymous.writes=true, or pass --anonymous-writes to `ottla registry`, to allow all changes";
 
 /// Who may use a service.
 #[derive(Clone, Debug)]
@@ -40,10 +42,23 @@ pub struct AccessConfig {
     pub routes: Routes,
     /// The address on which the service is served.
     pub address: IpAddr,
-    /// Whether callers on other machines are trusted without a login.
+    /// Whether all callers are trusted without a login.
     pub allows_anonymous: bool,
+    /// Otherwise, which schemas a caller on this machine may change without a login.
+    pub local_rights: LocalRights,
     /// The means by which the brokers learn the callers' addresses.
     pub addresses: CallerAddresses,
+}
+
+/// The changes that a caller on this machine may make without a login.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalRights {
+    /// All of them, because the cluster has neither logins nor ACLs, or because the operator has chosen that.
+    All,
+    /// Those that the ACLs grant to `User:ANONYMOUS`.
+    OfAnonymous,
+    /// None, because the cluster's clients need credentials that no caller can present.
+    None,
 }
 
 impl AccessConfig {
@@ -70,8 +85,10 @@ enum Trust {
     User(Login),
     /// A user who has logged in to the console, with their client.
     Visitor(String, Client),
-    /// The cluster has no logins, and the caller is on this machine or anonymous use is allowed.
+    /// The operator has allowed anonymous use.
     Trusted,
+    /// The caller is on this machine, and the service has no logins.
+    Local,
     Untrusted,
 }
 
@@ -137,21 +154,27 @@ impl Gate {
                 let header = header_text(headers, "authorization");
                 Trust::User(self.logins.verify(header, call.address, verified_for).await?)
             }
-            Identity::Shared if is_nearby || self.config.allows_anonymous => Trust::Trusted,
-            Identity::Shared => Trust::Untrusted,
+            Identity::Shared => self.trust_without_login(is_nearby),
         };
         Ok(Caller { trust, address: call.address })
     }
 
-    /// Returns the caller for a visitor of the console, who gets the same rights as on this service's own port.
+    /// Returns the caller for a visitor of the console. One who has logged in acts through the console's listener.
     pub fn admit_visitor(&self, visitor: &Visitor) -> Caller {
-        let is_trusted = visitor.is_local && self.config.is_local() || self.config.allows_anonymous;
         let trust = match (&visitor.user, &self.config.identity) {
             (Some(user), _) => Trust::Visitor(user.clone(), visitor.client.clone()),
-            (None, Identity::Shared) if is_trusted => Trust::Trusted,
-            (None, _) => Trust::Untrusted,
+            (None, Identity::Shared) => self.trust_without_login(visitor.is_local && self.config.is_local()),
+            (None, Identity::Login(_)) => Trust::Untrusted,
         };
         Caller { trust, address: visitor.address }
+    }
+
+    fn trust_without_login(&self, is_nearby: bool) -> Trust {
+        match (self.config.allows_anonymous, is_nearby) {
+            (true, _) => Trust::Trusted,
+            (false, true) => Trust::Local,
+            (false, false) => Trust::Untrusted,
+        }
     }
 
     /// Returns the client that acts as the caller, with its login and its address.
@@ -163,14 +186,19 @@ impl Gate {
 
     /// Checks that the caller may change a subject, a context or the whole registry. The brokers' ACLs decide.
     pub async fn check_change(&self, caller: &Caller, scope: &Subject) -> Result<(), ApiError> {
-        match caller.trust {
-            Trust::Trusted => return Ok(()),
-            Trust::Untrusted => {
-                let message = "The registry is read-only for other machines, because the cluster has no logins. \
-                               Set schema.registry.anonymous.writes=true to allow changes";
-                return Err(ApiError::new(FORBIDDEN, message));
+        let read_only = |state: &str| {
+            let message = format!("The registry is read-only{state}. {ALLOW_ANONYMOUS}");
+            Err(ApiError::new(FORBIDDEN, message))
+        };
+        match (&caller.trust, self.config.local_rights) {
+            (Trust::Trusted, _) | (Trust::Local, LocalRights::All) => return Ok(()),
+            (Trust::Untrusted, _) => {
+                return read_only(" for other machines, because the cluster has no logins");
             }
-            Trust::User(_) | Trust::Visitor(..) => {}
+            (Trust::Local, LocalRights::None) => {
+                return read_only(", because User:ANONYMOUS cannot connect to the cluster");
+            }
+            (Trust::Local, LocalRights::OfAnonymous) | (Trust::User(_) | Trust::Visitor(..), _) => {}
         }
         // A broker closes the connection of a request with a very long name.
         if scope.as_str().len() > SUBJECT_BYTES_MAX {
@@ -193,15 +221,19 @@ impl Gate {
                 describe_topic(client, topic, true).await.map(|it| it.topic_authorized_operations);
             (operations, Operation::Write, format!("WRITE on the topic {topic:.300}"))
         };
-        let operations =
-            operations.map_err(|error| ApiError::of_client("check the caller's rights", &error))?;
         // A caller that may not describe the resource gets only the sign bit.
-        if operations & (1 << needed.id()) == 0 {
-            return Err(ApiError::new(
-                FORBIDDEN,
-                format!("User {} needs {right} for this change", caller.name()),
-            ));
-        }
-        Ok(())
+        let is_granted = operations.map(|operations| operations & (1 << needed.id()) != 0);
+        let is_anonymous = matches!(caller.trust, Trust::Local);
+        let message = match is_granted {
+            Ok(true) => return Ok(()),
+            // Old brokers do not report rights.
+            _ if is_anonymous && lacks_authorizer(client).await => return Ok(()),
+            Err(error) => return Err(ApiError::of_client("check the caller's rights", &error)),
+            Ok(false) if is_anonymous => {
+                format!("User:ANONYMOUS needs {right} for this change. {ALLOW_ANONYMOUS}")
+            }
+            Ok(false) => format!("User {} needs {right} for this change", caller.name()),
+        };
+        Err(ApiError::new(FORBIDDEN, message))
     }
 }

@@ -36,8 +36,11 @@ impl ApiError {
 
     /// Returns the error for a failed request to the cluster. `action` completes "Cannot".
     pub(crate) fn of_client(action: impl std::fmt::Display, error: &ottla_client::Error) -> Self {
-        let code =
-            if matches!(error, ottla_client::Error::TimedOut { .. }) { TIMED_OUT } else { STORE_FAILED };
+        let code = match error {
+            _ if error.is_tls_rejection() => UNAVAILABLE,
+            ottla_client::Error::TimedOut { .. } => TIMED_OUT,
+            _ => STORE_FAILED,
+        };
         Self::new(code, format!("Cannot {action}: {error}"))
     }
 

@@ -22,7 +22,7 @@ mod proxy;
 mod registry;
 mod topic;
 
-pub use access::AccessConfig;
+pub use access::{AccessConfig, LocalRights};
 pub use error::ApiError;
 pub use proxy::proxy;
 pub use registry::Registry;

@@ -8,6 +8,7 @@ mod gate;
 pub(crate) mod limits;
 mod listeners;
 mod login_failure;
+mod revocation;
 mod sasl;
 mod stopping;
 mod throttle;

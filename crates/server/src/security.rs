@@ -27,7 +27,7 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{BrokerTarget, ConfigMap, Layers};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::loops;
-use ottla_tls::{Expiry, ListenerUse, ServerTls};
+use ottla_tls::{Expiry, ListenerUse, ServerTls, TrustSource};
 use ottla_transport::Network;
 use parking_lot::Mutex;
 use tracing::{error, warn};
@@ -211,6 +211,11 @@ impl Security {
             .then(|| self.loaded(endpoint).expect("invariant: a listener is loaded before it is served"))
     }
 
+    /// Returns the trust store of an open listener with TLS, for the clients of hosted services.
+    pub fn trust_of(&self, endpoint: &Endpoint) -> Option<TrustSource> {
+        self.loaded(endpoint)?.tls.as_ref().map(ServerTls::trust_source)
+    }
+
     fn loaded(&self, endpoint: &Endpoint) -> Option<Arc<ListenerSecurity>> {
         self.listeners.lock().get(&endpoint.listener).filter(|it| it.protocol == endpoint.protocol).cloned()
     }
@@ -218,6 +223,12 @@ impl Security {
     /// Sets the SCRAM users that may log in until the node has metadata.
     pub fn set_stored_users(&self, users: StoredUsers) {
         self.stored_users.get_or_init(|| users);
+    }
+
+    /// Returns whether this node logs in to other nodes with the password of `user`.
+    pub fn is_own_user(&self, user: &str) -> bool {
+        let logins = [&self.to_brokers, &self.to_controllers].map(|it| it.network().security().sasl);
+        logins.into_iter().flatten().any(|it| it.is_password_of(user))
     }
 
     /// Returns the SCRAM users and delegation tokens that may log in while `image` is the node's metadata.

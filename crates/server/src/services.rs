@@ -53,7 +53,8 @@ pub enum HttpPort {
 /// The arguments with which a service starts.
 #[non_exhaustive]
 pub struct ServiceContext<'a> {
-    /// The way to the cluster for the service's users. It has no credential of the node.
+    /// The way to the cluster for the service's users. It has no credential of the node. Its listener may be closed,
+    /// which does not concern the service's own work.
     pub client: ClientAccess,
     /// Where those users log in.
     pub logins: Logins,
@@ -157,7 +158,8 @@ impl RunningServices {
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
         for Service { name, listener, port, start } in services.iter().filter(|_| config.roles.broker) {
             let (client, stop) = (ClientAccess::new(opened, bound, listener), StopSignal(stop.clone()));
-            let logins = Logins::new(opened, bound, listener, &security.token_rules());
+            let mut logins = Logins::new(opened, bound, listener, &security.token_rules());
+            logins.listeners.iter_mut().for_each(|(_, at)| at.trust = security.trust_of(&at.endpoint));
             if port.is_some_and(|port| host.is_open(port)) {
                 let chosen =
                     logins.listeners.iter().map(|(it, at)| format!("{it} at {}", at.endpoint.listener));
@@ -176,7 +178,7 @@ impl RunningServices {
             let started = client.and_then(|client| {
                 let node_client = NodeAccess::new(config, bound, security.to_brokers().security())?;
                 start(ServiceContext {
-                    client,
+                    client: ClientAccess { trust: security.trust_of(&client.endpoint), ..client },
                     logins,
                     node_client,
                     cluster: cluster.clone(),

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use ottla_client::ClientConfig;
 use ottla_console::VisitorRegistry;
 use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
@@ -13,7 +12,7 @@ use tracing::info;
 
 use super::local_registry::LocalRegistry;
 use super::{host_name, warn_of_exposure};
-use crate::http_service::{caller_addresses, identity_at};
+use crate::http_service::{caller_addresses, client_at, identity_at};
 use crate::registry::node::NodeRegistry;
 
 pub const LISTENER: &str = "http.console.listener";
@@ -77,7 +76,7 @@ pub fn configure(
                 .filter_map(|endpoint| host_name(advertised_host(endpoint).as_str())),
         );
     }
-    let client = ClientConfig::from_pairs(access.configs).map_err(|error| error.to_string())?;
+    let client = client_at(&access)?;
     let cluster_name = config.console.cluster_name.clone();
     Ok(ConsoleConfig { identity, routes, mode, hosts, cluster_name, ..ConsoleConfig::new(client, http.ip()) })
 }

@@ -4,50 +4,56 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_admin::login::{Identity, MECHANISMS, Routes};
 use ottla_client::ClientConfig;
-use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
+use ottla_registry::{AccessConfig, LocalRights, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use ottla_server::config::ServerConfig;
 use ottla_server::http::ServicePort;
 use ottla_server::services::{HttpPort, Logins, Service, ServiceContext};
 
 use super::announce;
-use crate::http_service::{caller_addresses, identity_at};
+use crate::http_service::{caller_addresses, client_at, identity_at};
 
 /// The registry of one broker. Its parts exist once the broker serves clients.
 #[derive(Clone, Debug, Default)]
-pub struct NodeRegistry(Arc<OnceLock<Started>>);
-
-#[derive(Debug)]
-struct Started {
-    topic: SchemaTopic,
-    registry: Option<Registry>,
+pub struct NodeRegistry {
+    topic: Arc<OnceLock<SchemaTopic>>,
+    registry: Arc<OnceLock<Registry>>,
 }
 
 impl NodeRegistry {
     /// Returns the registry's topic. Every broker has it, and reads it from its first use on.
     pub fn topic(&self) -> Option<&SchemaTopic> {
-        self.0.get().map(|started| &started.topic)
+        self.topic.get()
     }
 
     /// Returns the registry, if this broker serves one.
     pub fn registry(&self) -> Option<&Registry> {
-        self.0.get()?.registry.as_ref()
+        self.registry.get()
     }
 
     /// Returns the services. They must start before those that use this registry.
+    ///
+    /// The reader of the topic is a service of its own, because schema validation needs it even if no caller can log in.
     pub fn services(&self, config: &ServerConfig) -> Vec<Service> {
-        let slot = self.0.clone();
-        let registry = Service::new("schema registry", move |context| {
+        let slot = Arc::clone(&self.topic);
+        let reader = Service::new("reader of schemas", move |context| {
             let topic = SchemaTopic::new(topic_config(&context)?);
-            let registry = context.ports.registry.as_ref().map(|port| serve_registry(&context, port, &topic));
-            let registry = registry.transpose()?;
-            slot.get_or_init(|| Started { topic: topic.clone(), registry });
+            slot.get_or_init(|| topic.clone());
             Ok(async {
                 tokio::select! {
                     () = topic.run() => {}
                     () = context.stop.received() => {}
                 }
             })
+        });
+        let own = self.clone();
+        let registry = Service::new("schema registry", move |context| {
+            if let Some(port) = &context.ports.registry {
+                let topic = own.topic().ok_or("the reader of its topic is off")?;
+                let registry = serve_registry(&context, port, topic)?;
+                own.registry.get_or_init(|| registry);
+            }
+            Ok(context.stop.received())
         });
         let proxy = Service::new("HTTP proxy", |context| {
             if let Some(port) = &context.ports.proxy {
@@ -60,7 +66,7 @@ impl NodeRegistry {
             Ok(context.stop.received())
         });
         let (registry, proxy) = (registry.with_port(HttpPort::Registry), proxy.with_port(HttpPort::Proxy));
-        [registry].into_iter().chain(config.registry.proxy_listener.as_ref().map(|_| proxy)).collect()
+        [reader, registry].into_iter().chain(config.registry.proxy_listener.as_ref().map(|_| proxy)).collect()
     }
 }
 
@@ -80,7 +86,7 @@ fn serve_registry(
     port: &ServicePort,
     topic: &SchemaTopic,
 ) -> Result<Registry, String> {
-    // Callers need no client of their own without a login, so certificates and Kerberos count as no logins.
+    // Where clients need certificates or Kerberos, callers cannot log in, but may still read.
     let Logins { listeners, refusal, is_incomplete } = &context.logins;
     let identity = match *is_incomplete
         || refusal.is_some()
@@ -102,8 +108,12 @@ fn access(
     (identity, routes): (Identity, Routes),
     allows_anonymous: bool,
 ) -> Result<AccessConfig, String> {
-    let client =
-        ClientConfig::from_pairs(context.client.configs.clone()).map_err(|error| error.to_string())?;
+    let (listener, client) = (&context.client, client_at(&context.client)?);
+    let local_rights = match (listener.admits_anonymous(), &context.config.authorizer) {
+        (false, _) => LocalRights::None,
+        (true, Some(_)) => LocalRights::OfAnonymous,
+        (true, None) => LocalRights::All,
+    };
     let (address, addresses) = (port.address().ip(), caller_addresses(&context.cluster));
-    Ok(AccessConfig { client, identity, routes, address, allows_anonymous, addresses })
+    Ok(AccessConfig { client, identity, routes, address, allows_anonymous, local_rights, addresses })
 }

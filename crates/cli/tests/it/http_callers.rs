@@ -5,14 +5,16 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
+use std::{fs, thread};
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use ottla_poll::until;
+use ottla_tls::CertificateAuthority;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::commands::{command, prints};
+use crate::commands::{command, prints, produce, run};
 use crate::node::{Home, Node};
 use crate::registry::url_of;
 
@@ -301,4 +303,156 @@ fn standalone_services_warn_if_acls_name_hosts_or_cannot_be_read() {
             Node::spawn(&mut command(node.address(), &words)).wait_for(warning);
         }
     }
+}
+
+const REGISTER: &str = "POST /subjects/orders-value/versions";
+const INT: &str = r#"{"schema":"\"int\""}"#;
+
+/// Starts `ottla dev` with these further configs, and returns a caller of its registry.
+fn start_registry(home: &Home, options: &str, configs: &[&str]) -> (Node, Caller) {
+    let mut arguments = Vec::from_iter(["--port", "0"].into_iter().chain(options.split_whitespace()));
+    arguments.extend(configs.iter().flat_map(|it| ["--override", it]));
+    let mut node = home.dev(&arguments);
+    let registry = Caller::new(&url_of(&mut node, "schema registry"), "");
+    (node, registry)
+}
+
+#[test]
+fn registry_takes_no_anonymous_change_where_clients_need_certificates_unless_that_is_allowed() {
+    let required = ["ssl.client.auth=required", "listener.name.controller.ssl.client.auth=none"];
+    for (allowed, status) in [("false", 403), ("true", 200)] {
+        let (home, allowed) = (Home::new(), format!("schema.registry.anonymous.writes={allowed}"));
+        let (_node, registry) = start_registry(&home, "--tls", &[required[0], required[1], &allowed]);
+        assert_eq!([registry.status("GET /subjects", ""), registry.status(REGISTER, INT)], [200, status]);
+    }
+}
+
+#[test]
+fn caller_without_a_login_changes_schemas_with_the_rights_of_the_anonymous_user() {
+    let configs = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ];
+    let home = Home::new();
+    let (node, hosted) = start_registry(&home, "", &configs);
+    let mut process =
+        Node::spawn(&mut command(node.address(), "registry --listen 127.0.0.1:0 --topic other"));
+    let standalone = Caller::new(&url_of(&mut process, "schema registry"), "");
+    prints(node.address(), "acls add ann --operation write --topic orders");
+    for registry in [&hosted, &standalone] {
+        let response = registry.send(REGISTER, INT);
+        assert!(response.contains("User:ANONYMOUS needs WRITE on the topic orders"), "{response}");
+        assert_eq!(registry.status("POST /subjects/open-value/versions", INT), 200);
+    }
+    prints(node.address(), "acls add ANONYMOUS --operation write --topic orders");
+    assert_eq!([hosted.status(REGISTER, INT), standalone.status(REGISTER, INT)], [200; 2]);
+}
+
+#[test]
+fn closed_listener_stops_no_work_of_a_service() {
+    let (home, [plain, staff, controller]) = (Home::new(), ottla_ports::free_ports().unwrap());
+    let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+    let properties = format!(
+        "node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
+         listeners=PLAINTEXT://{plain},STAFF://{staff},CONTROLLER://{controller}\ncontroller.quorum.voters=1@{controller}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,STAFF:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+         listener.name.staff.sasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.staff.oauthbearer.sasl.jaas.config={module}\n\
+         offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
+         transaction.state.log.min.isr=1\nschema.registry.listener=127.0.0.1:0\n"
+    );
+    fs::write(home.path().join("p"), properties).unwrap();
+    let start = |before: &str| {
+        let mut node = Node::spawn(&mut home.shell(&format!("{before} exec ottla server p")));
+        let registry = Caller::new(&url_of(&mut node, "schema registry"), "");
+        (node, registry)
+    };
+    let (mut node, registry) = start("ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config p &&");
+    let (at, claims) = (&plain.to_string(), r#"{"sub":"ann","iat":1,"exp":99999999999}"#);
+    let token = [r#"{"alg":"none"}"#, claims, ""].map(|it| URL_SAFE_NO_PAD.encode(it)).join(".");
+    let bearer = format!("Bearer {token}");
+    assert_eq!(registry.with("Authorization", &bearer).status(REGISTER, INT), 200);
+    assert!(prints(at, "cluster health").contains("listener STAFF of broker 1 accepts unsigned tokens"));
+    prints(at, "topics create orders --config confluent.value.schema.validation=true");
+    // A controller stores any config.
+    let config = "listener.name.staff.oauthbearer.sasl.jaas.config=broken";
+    prints(at, &format!("configs set broker 1 {config} --yes --bootstrap-controller {controller}"));
+    node.stop(Signal::TERM);
+
+    let (mut node, registry) = start("");
+    assert!(crate::stdout(&run(at, "cluster health")).contains("listener STAFF of broker 1 is not open"));
+    assert_eq!(registry.with("Authorization", &bearer).status("GET /subjects", ""), 401);
+    produce(at, "produce orders", "\0\0\0\0\x01\x02");
+    prints(at, "configs set broker default balancer.mode=continuous --yes");
+    node.wait_for("the balancer is running on this broker");
+    assert!(!node.log.contains(" is off"), "{}", node.log);
+}
+
+#[test]
+fn services_trust_what_their_listener_trusts_after_a_dynamic_change() {
+    let home = Home::new();
+    let (first, second) =
+        (CertificateAuthority::generate("first").unwrap(), CertificateAuthority::generate("second").unwrap());
+    let write = |name: &str, text: &str| {
+        fs::write(home.path().join(name), text).unwrap();
+        home.path().join(name).display().to_string()
+    };
+    let keys = |name: &str, ca: &CertificateAuthority| {
+        write(name, ca.issue("node", &["127.0.0.1"]).unwrap().key_store_pem().expose())
+    };
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=b user_ann=a;";
+    let configs = [
+        "listeners=PLAINTEXT://127.0.0.1:0,APPS://127.0.0.1:0,CONTROLLER://127.0.0.1:0".to_owned(),
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,APPS:SASL_SSL,CONTROLLER:PLAINTEXT".to_owned(),
+        "listener.name.apps.sasl.enabled.mechanisms=PLAIN".to_owned(),
+        format!("listener.name.apps.plain.sasl.jaas.config={module}"),
+        "ssl.keystore.type=PEM".to_owned(),
+        "ssl.truststore.type=PEM".to_owned(),
+        format!("ssl.keystore.location={}", keys("first.pem", &first)),
+        format!("ssl.truststore.location={}", write("ca.pem", first.certificate_pem())),
+        PROXY.to_owned(),
+    ];
+    let mut node =
+        Node::spawn(&mut home.command(&Vec::from_iter(configs.iter().flat_map(|it| ["--override", it]))));
+    let [registry, proxy] =
+        ["schema registry", "HTTP proxy"].map(|name| Caller::new(&url_of(&mut node, name), ""));
+    let set = |name: &str, path: String| {
+        prints(
+            node.address(),
+            &format!("configs set broker 1 listener.name.apps.ssl.{name}.location={path} --yes"),
+        )
+    };
+    let statuses = |login| {
+        [registry.login(login).status("GET /subjects", ""), proxy.login(login).status("GET /topics", "")]
+    };
+    assert_eq!([statuses("bob:b"), statuses("bob:wrong")], [[200; 2], [401; 2]]);
+    set("keystore", keys("second.pem", &second));
+    until(|| statuses("bob:wrong") == [503; 2]);
+    set("truststore", write("both.pem", &[first.certificate_pem(), second.certificate_pem()].concat()));
+    until(|| statuses("ann:a") == [200; 2]);
+    assert_eq!(statuses("bob:wrong"), [401; 2]);
+}
+
+#[test]
+fn proxy_returns_the_due_records_after_an_aborted_one_that_is_not_due() {
+    let home = Home::new();
+    let (node, proxy) = start_open(&home, "--config delivery.mode=scheduled");
+    let at = node.address();
+    prints(at, "produce t --value 1");
+    let mut aborted = command(at, "produce t --transactional-id a --deliver-at +30m");
+    let mut aborted = aborted.stdin(std::process::Stdio::piped()).spawn().unwrap();
+    aborted.stdin.as_ref().unwrap().write_all(b"2\n").unwrap();
+    until(|| proxy.json("GET /topics/t/partitions/0/offsets", "")["end_offset"] == 2);
+    aborted.kill().unwrap();
+    aborted.wait().unwrap();
+    // A successor aborts the open transaction.
+    produce(at, "produce t --transactional-id a", "");
+    prints(at, "produce t --value 3");
+    prints(at, "produce t --value 4 --deliver-at +30m");
+    let fetch = |offset, timeout| {
+        proxy.json(&format!("GET /topics/t/partitions/0/records?offset={offset}&timeout={timeout}"), "")
+    };
+    let records = fetch(1, 10_000);
+    assert_eq!((&records[0]["value"], &records[1]), (&json!(3), &Value::Null), "{records}");
+    assert_eq!(fetch(1, 0), records);
+    assert_eq!(fetch(records[0]["offset"].as_i64().unwrap() + 1, 0), json!([]));
 }

@@ -9,7 +9,7 @@ use ottla_auth::{ScramMechanism, SecurityProtocol};
 use ottla_login::{ClientLogin, SystemProperties, TokenProvider};
 use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_rpc::{ConfigNames, Security};
-use ottla_tls::{ClientTls, Side};
+use ottla_tls::{ClientTls, Side, TrustSource};
 
 use super::{ClientConfig, ConfigBuilder, ConfigError};
 
@@ -20,6 +20,8 @@ pub(super) struct Shared<T: ?Sized>(AssertUnwindSafe<Arc<T>>);
 pub(super) type Tokens = Shared<dyn TokenProvider>;
 /// TLS and SASL settings that are loaded already.
 pub(super) type Loaded = Shared<Security>;
+/// The trust store of the listener to which a service's client connects.
+pub(super) type Trust = Shared<TrustSource>;
 /// The caller for which a service's client acts, with its address if the brokers must know it.
 pub(super) type Caller = Shared<Option<CallerAddressRequest>>;
 
@@ -48,6 +50,18 @@ impl ClientConfig {
     #[doc(hidden)]
     pub fn with_loaded_security(self, security: Security) -> Self {
         Self { loaded: Some(Shared(AssertUnwindSafe(Arc::new(security)))), ..self }
+    }
+
+    /// Replaces the trust store with that of a node's listener, if there is one. For the services that the node hosts.
+    #[doc(hidden)]
+    pub fn trusting(self, listener: Option<TrustSource>) -> Self {
+        Self { trust: listener.map(|it| Shared(AssertUnwindSafe(Arc::new(it)))), ..self }
+    }
+
+    /// Returns the argument of [`Self::trusting`].
+    #[doc(hidden)]
+    pub fn trust_source(&self) -> Option<TrustSource> {
+        self.trust.as_ref().map(|it| TrustSource::clone(&it.0))
     }
 
     /// Makes the client act for the caller of a service. Each connection presents `address`, and fails if the broker
@@ -88,7 +102,10 @@ impl ClientConfig {
         let failed = |error: &dyn fmt::Display| ConfigError::Security { reason: error.to_string() };
         ottla_login::check_aws_protocol(&lookup).map_err(|error| failed(&error))?;
         let tls = protocol.is_tls().then(|| {
-            let settings = SystemProperties::from_env().tls_settings(Side::Client, &lookup)?;
+            let mut settings = SystemProperties::from_env().tls_settings(Side::Client, &lookup)?;
+            if let Some(listener) = self.trust_source() {
+                settings = listener.apply(settings);
+            }
             ClientTls::load(settings).map_err(|error| error.to_string())
         });
         let tls = tls.transpose().map_err(|error| failed(&error))?.map(Arc::new);

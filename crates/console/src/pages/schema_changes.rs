@@ -17,6 +17,9 @@ use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, SCHEMAS};
 use crate::visit::{Outcome, Params, Reply, Visit};
 
+/// A larger schema is offered without indentation, which could take it past the registry's limit.
+const INDENTED_BYTES_MAX: usize = 512 << 10;
+
 const FORMATS: [(Format, &str); 3] =
     [(Format::Avro, "Avro"), (Format::Protobuf, "Protobuf"), (Format::Json, "JSON Schema")];
 
@@ -27,6 +30,7 @@ pub async fn register(visit: &Visit) -> Outcome {
     let proposed = latest.as_ref().map(|it| it.definition.clone()).unwrap_or_default();
     let references =
         proposed.references.iter().map(|it| format!("{}={}:{}\n", it.name, it.subject, it.version));
+    let indented = Some(Code::indented(&proposed.text)).filter(|it| it.len() <= INDENTED_BYTES_MAX);
     let form = Form::new(visit, "Check", "/schemas")
         .field(Field::text("subject", "Subject").required().help("TOPIC-value or TOPIC-key.").half())
         .field(
@@ -35,7 +39,9 @@ pub async fn register(visit: &Visit) -> Outcome {
                 .half(),
         )
         .field(
-            Field::lines("schema", "Schema", 16).required().value(Code::indented(&proposed.text).trim_end()),
+            Field::lines("schema", "Schema", 16)
+                .required()
+                .value(indented.as_deref().unwrap_or(&proposed.text).trim_end()),
         )
         .field(
             Field::lines("references", "References", 2)

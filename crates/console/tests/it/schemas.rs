@@ -40,6 +40,7 @@ async fn start() -> (World, RegistryClient, Browser) {
         routes: Default::default(),
         address,
         allows_anonymous: false,
+        local_rights: ottla_registry::LocalRights::OfAnonymous,
         addresses: Default::default(),
     };
     tokio::spawn(listener.serve(Registry::new(topic.clone(), access).handler()));
@@ -255,6 +256,18 @@ async fn schema_is_registered_only_if_it_is_valid_compatible_and_confirmed() {
         .await
         .shows(200, "Registered the schema with id 2.")
         .shows(200, "2 versions");
+}
+
+#[tokio::test]
+async fn schema_may_be_longer_than_a_string_of_the_kafka_protocol() {
+    let (_world, _registry, mut browser) = start().await;
+    let field = |n| json!({"name": format!("field_{n}"), "type": ["null", "string"], "default": null});
+    let schema =
+        json!({"type": "record", "name": "Wide", "fields": Vec::from_iter((0..700).map(field))}).to_string();
+    assert!(schema.len() > 1 << 15);
+    let review =
+        browser.fill("/schema/register", &[("subject", "wide"), ("type", "AVRO"), ("schema", &schema)]).await;
+    browser.submit(&review, &[]).await.shows(200, "Registered the schema with id 2.");
 }
 
 #[tokio::test]

@@ -161,6 +161,14 @@ impl ClientLogin {
         self.0.mechanism.name()
     }
 
+    /// Returns whether this is a login with the password of `user`.
+    pub fn is_password_of(&self, user: &str) -> bool {
+        match &self.0.reloaded.lock().as_ref().unwrap_or(&self.0).credentials {
+            Credentials::Plain(password) | Credentials::Scram(_, password) => password.name == user,
+            Credentials::OAuth(_) | Credentials::Gssapi(_) => false,
+        }
+    }
+
     /// Starts a login. Kerberos derives the server's principal from `host`.
     pub fn start(&self, host: &str) -> ClientExchange {
         let shared = Arc::clone(self.0.reloaded.lock().as_ref().unwrap_or(&self.0));

@@ -6,7 +6,7 @@ mod scram;
 use std::sync::Arc;
 use std::{fmt, mem};
 
-use ottla_auth::sasl::{Rejection, plain};
+use ottla_auth::sasl::{Identity, Rejection, plain};
 use ottla_auth::{CredentialStore, ScramMechanism};
 use ottla_model::Millis;
 use ottla_transport::Blocking;
@@ -101,6 +101,20 @@ impl ServerLogin {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the user or the delegation token of an earlier login no longer exists. A new password does not
+    /// count, and OAuth and Kerberos have no record of their users.
+    pub fn has_deleted(&self, mechanism: &str, identity: &Identity, store: &dyn CredentialStore) -> bool {
+        let verifier = self.0.verifiers.iter().find(|(it, _)| it.name() == mechanism);
+        match (verifier, &identity.token_id) {
+            (_, Some(token_id)) => store.delegation_token(token_id).is_none(),
+            (Some((_, Verifier::Plain(users))), None) => !users.read().contains(&identity.user),
+            (Some((Mechanism::Scram(scram), _)), None) => {
+                store.scram_credential(*scram, &identity.user).is_none()
+            }
+            _ => false,
+        }
     }
 
     /// Returns the names of the enabled mechanisms.

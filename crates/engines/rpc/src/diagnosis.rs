@@ -71,8 +71,11 @@ pub(crate) fn of_tls_handshake(error: HandshakeError, names: ConfigNames) -> Rpc
     }
 }
 
+/// The start of the message of every error in TLS.
+pub const TLS_FAILURE: &str = "TLS handshake failed";
+
 fn of_tls(failure: Failure) -> RpcError {
-    let reason = format!("TLS handshake failed: {failure}");
+    let reason = format!("{TLS_FAILURE}: {failure}");
     if failure.is_authentication { RpcError::Authentication(reason) } else { invalid(reason) }
 }
 

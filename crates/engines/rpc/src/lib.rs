@@ -28,6 +28,7 @@ mod throttle;
 mod versions;
 
 pub use connection::{Completed, Connection, Expect};
+pub use diagnosis::TLS_FAILURE;
 pub use error::RpcError;
 pub use handshake::{SOFTWARE_NAME, SetupTimeout, api_versions_request, connect};
 pub use network::{NodeAddress, RpcNetwork};

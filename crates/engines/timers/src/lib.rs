@@ -52,7 +52,7 @@ pub enum Timer {
     HeartbeatSilence,
     /// The time between two checks of the Iceberg writer for new topics.
     IcebergSurvey,
-    /// The time after which the Iceberg writer repeats a request that a server has refused.
+    /// The time after which the Iceberg writer tries a table again that has stopped.
     IcebergRefusal,
     /// The wait of the Iceberg writer before it queries a missing schema again.
     SchemaConfirmation,
@@ -80,6 +80,8 @@ pub enum Timer {
     ResponseProgress,
     /// The wait of a registry for the last batch of the previous writer.
     RegistryTakeover,
+    /// The time between two checks of open connections for deleted users and revoked certificates.
+    CredentialCheck,
 }
 
 thread_local! {

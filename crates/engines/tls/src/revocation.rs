@@ -43,6 +43,26 @@ pub struct Check {
     began: Instant,
 }
 
+/// The certificates of a connected peer that a later CRL can revoke.
+#[derive(Debug)]
+pub struct PeerPath {
+    /// The certificates below the trusted one.
+    issued: Vec<Subject>,
+    /// The trusted one and those above it, which only the file revokes.
+    trusted: Vec<Subject>,
+}
+
+impl PeerPath {
+    /// Describes a path from [`Trust::verify`].
+    pub(crate) fn new(path: &[Certificate<'_>], trust: &Trust) -> Self {
+        let above = path.last().into_iter().flat_map(|trusted| trust.links_above(trusted));
+        Self {
+            issued: path.windows(2).map(|link| Subject::new(&link[0], &link[1])).collect(),
+            trusted: above.map(|(issued, issuer)| Subject::new(&issued, &issuer)).collect(),
+        }
+    }
+}
+
 impl Revocation {
     /// Reads the file, if there is one.
     pub fn load(config: RevocationConfig) -> Result<Self, TlsError> {
@@ -59,20 +79,25 @@ impl Revocation {
         path: &[Certificate<'_>],
         trust: &Trust,
     ) -> Result<Option<Check>, CertificateError> {
-        if let (Some(file), Some(trusted)) = (&self.file, path.last()) {
-            // A trusted certificate needs no CRL. But trust stores often include intermediate CAs, and the operator who
-            // lists one in the file means to reject it.
-            let lists = file.lists();
-            for (issued, issuer) in trust.links_above(trusted) {
-                let subject = Subject::new(&issued, &issuer);
-                if lists.iter().any(|list| list.revokes(&subject) && list.verify(&subject.issuer).is_ok()) {
-                    return Err(revoked(&subject));
-                }
-            }
+        let PeerPath { issued, trusted } = PeerPath::new(path, trust);
+        // A trusted certificate needs no CRL. But trust stores often include intermediate CAs, and the operator who
+        // lists one in the file means to reject it.
+        if let Some(subject) = trusted.iter().find(|it| self.file_revokes(it)) {
+            return Err(revoked(subject));
         }
-        let subjects = path.windows(2).map(|link| Subject::new(&link[0], &link[1])).collect();
-        let mut check = Check { revocation: Arc::clone(self), subjects, began: Instant::now() };
+        let mut check = Check { revocation: Arc::clone(self), subjects: issued, began: Instant::now() };
         Ok(check.advance()?.map(|_| check))
+    }
+
+    /// Returns whether a certificate is known to be revoked, and starts the downloads that are due.
+    pub fn revokes(&self, path: &PeerPath) -> bool {
+        let is_revoked = |it| matches!(self.status(it, Instant::now()), Err(CertificateError::Revoked));
+        path.trusted.iter().any(|it| self.file_revokes(it)) || path.issued.iter().any(is_revoked)
+    }
+
+    fn file_revokes(&self, subject: &Subject) -> bool {
+        let revokes = |list: &list::List| list.revokes(subject) && list.verify(&subject.issuer).is_ok();
+        self.file.as_ref().is_some_and(|file| file.lists().iter().any(revokes))
     }
 
     /// Returns `None` if the certificate is not revoked, or the time until which to wait for a download.

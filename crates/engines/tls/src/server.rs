@@ -4,25 +4,41 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, UnixTime};
 
-use crate::certificate::CertificateInfo;
+use crate::certificate::{CertificateInfo, Purpose};
 use crate::credentials::Credentials;
 use crate::error::{Reload, TlsError};
 use crate::expiry::{self, Expiry};
 use crate::failure::Side;
+use crate::key_proof::parse;
 use crate::reload::Reloadable;
+use crate::revocation::PeerPath;
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
 
 /// The current TLS config of a listener. Loading, reloading and updating block on files.
 #[derive(Debug)]
-pub struct ServerTls(Reloadable<ServerConfig>);
+pub struct ServerTls(Arc<Reloadable<ServerConfig>>);
+
+/// The trust store that a listener has at each moment. It gives no access to the listener's keys.
+#[derive(Clone)]
+pub struct TrustSource(Arc<Reloadable<ServerConfig>>);
+
+impl TrustSource {
+    /// Returns a client's settings with this trust store, which they keep following.
+    pub fn apply(&self, client: TlsSettings) -> TlsSettings {
+        let listener = Arc::clone(&self.0);
+        let current = move || client.with_trust_store_of(&listener.credentials().settings);
+        current().following(move || Some(current()))
+    }
+}
 
 impl ServerTls {
     /// Reads the stores. For the inter-broker listener, also checks that a handshake between two brokers with these
     /// settings succeeds. Otherwise a certificate that has expired is only a warning, as Kafka starts with it.
     pub fn load(settings: TlsSettings, usage: ListenerUse) -> Result<Self, TlsError> {
-        Reloadable::load(settings, Some(usage), Credentials::server_config).map(Self)
+        Reloadable::load(settings, Some(usage), Credentials::server_config).map(Arc::new).map(Self)
     }
 
     /// Calls `run` with the config for one handshake, and then waits for any download of the peer's CRLs. After an
@@ -32,6 +48,25 @@ impl ServerTls {
         run: impl FnOnce(Arc<ServerConfig>) -> F,
     ) -> Result<T, E> {
         self.0.handshake(Side::Server, run).await
+    }
+
+    /// Returns the trust store, for clients that must verify peers as this listener does.
+    pub fn trust_source(&self) -> TrustSource {
+        TrustSource(Arc::clone(&self.0))
+    }
+
+    /// Returns what [`Self::is_revoked`] needs of a peer's verified `chain`, or `None` if revocation is not checked.
+    pub fn peer_path(&self, chain: &[CertificateDer<'_>]) -> Option<PeerPath> {
+        let (credentials, (der, others)) = (self.0.credentials(), chain.split_first()?);
+        let (trust, leaf) =
+            (credentials.revocation.as_ref().and_then(|_| credentials.trust().ok())?, parse(der).ok()?);
+        let path = trust.verify((der, &leaf), others, Purpose::Client, None, UnixTime::now()).ok()?;
+        Some(PeerPath::new(&path, &trust))
+    }
+
+    /// Returns whether a known CRL revokes a certificate of a connected peer. It waits for no download.
+    pub fn is_revoked(&self, path: &PeerPath) -> bool {
+        self.0.credentials().revocation.as_ref().is_some_and(|it| it.revokes(path))
     }
 
     /// Returns the earliest expiry in each configured store.

@@ -256,6 +256,11 @@ impl TlsSettings {
         }
     }
 
+    /// Returns these settings with the trust store of `other`.
+    pub(crate) fn with_trust_store_of(&self, other: &Self) -> Self {
+        Self { trust_store: other.trust_store.clone(), ..self.clone() }
+    }
+
     /// Returns the files and values that the stores are read from.
     pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
         let keys = self.key_store.iter().flat_map(|store| [&store.source].into_iter().chain(&store.chain));

@@ -19,8 +19,8 @@ pub struct Identity {
     pub user: String,
     /// The names in the principals `Group:<name>` whose ACLs apply too. Only a signed OAuth token has any.
     pub groups: Vec<String>,
-    /// Whether the client logged in with a delegation token.
-    pub is_token: bool,
+    /// The id of the delegation token with which the client has logged in, if it has used one.
+    pub token_id: Option<String>,
     /// The wall-clock time at which the credential expires. The session must not last longer.
     pub expiry: Option<Millis>,
 }
@@ -28,7 +28,7 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a user whose credential does not expire.
     pub fn user(user: impl Into<String>) -> Self {
-        Self { user: user.into(), groups: Vec::new(), is_token: false, expiry: None }
+        Self { user: user.into(), groups: Vec::new(), token_id: None, expiry: None }
     }
 }
 

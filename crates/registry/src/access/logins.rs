@@ -139,7 +139,7 @@ impl Logins {
                 Ok(()) => return Ok(self.remember(Login { digest, route: route.clone(), credentials })),
                 Err(error) => last_error = Some(error),
             }
-            if last_error.as_ref().is_some_and(|error| !error.is_authentication()) {
+            if last_error.as_ref().is_some_and(|error| LoginFailure::of(error) != LoginFailure::Rejected) {
                 break;
             }
         }

@@ -58,6 +58,22 @@ pub struct Fetch<'a> {
     pub embedding: Embedding,
 }
 
+/// Whether the broker returns the records of a range when it is asked for them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Supply {
+    Certain,
+    /// Some are not due, so a fetch without records ends the read.
+    MayBeWithheld,
+}
+
+/// The result of one read.
+enum Read {
+    /// The body of the response.
+    Records(Bytes),
+    /// There is no record to return before this offset.
+    NoneBefore(Offset),
+}
+
 impl Fetch<'_> {
     pub async fn run(&self, params: &Params) -> Result<Bytes, ApiError> {
         let wait = params.number("timeout")?.map_or(WAIT_DEFAULT, Duration::from_millis).min(WAIT_MAX);
@@ -67,8 +83,10 @@ impl Fetch<'_> {
         // Keeps the partition's leader in the client's cache.
         let interest = session.client.interest(false);
         interest.want([partition.topic.clone()]);
-        let (offsets, only) =
-            (consumer(&session, bytes_max).map_err(not_fetched)?, std::slice::from_ref(partition));
+        let (offsets, only) = (
+            consumer(&session, Supply::Certain, bytes_max).map_err(not_fetched)?,
+            std::slice::from_ref(partition),
+        );
         let own = |mut found: BTreeMap<_, _>| found.remove(partition).unwrap_or(Offset::ZERO);
         let start = own(offsets.beginning_offsets(only).await.map_err(not_fetched)?);
         let mut stable = own(offsets.end_offsets(only).await.map_err(not_fetched)?);
@@ -87,12 +105,18 @@ impl Fetch<'_> {
             if from < stable {
                 let deliveries =
                     Deliveries::of_partitions(&session.client, only, session.client.api_timeout()).await;
-                stable = deliveries.pending.get(partition).map_or(stable, |it| it.limit.min(stable));
-            }
-            if from < stable {
-                match self.read(from..stable, bytes_max).await? {
-                    Some(body) => return Ok(body),
-                    None => from = stable,
+                // The broker decides which records are due. This only shows from where it may withhold some.
+                let (end, supply) = match deliveries.pending.get(partition).map(|it| it.limit) {
+                    Some(limit) if limit <= from => (stable, Supply::MayBeWithheld),
+                    limit => (limit.map_or(stable, |it| it.min(stable)), Supply::Certain),
+                };
+                match self.read(from..end, supply, bytes_max).await? {
+                    Read::Records(body) => return Ok(body),
+                    Read::NoneBefore(next) if next > from => {
+                        from = next;
+                        continue;
+                    }
+                    Read::NoneBefore(_) => {}
                 }
             }
             let waited = began.elapsed();
@@ -117,25 +141,33 @@ impl Fetch<'_> {
         Ok(())
     }
 
-    /// Returns the response with the first records from the start of `offsets`, or `None` if there are none in it.
-    async fn read(&self, offsets: Range<Offset>, bytes_max: usize) -> Result<Option<Bytes>, ApiError> {
+    /// Reads the first records from the start of `offsets`.
+    async fn read(&self, offsets: Range<Offset>, supply: Supply, bytes_max: usize) -> Result<Read, ApiError> {
         let (party, partition, embedding) = (self.caller.party(), &self.partition, self.embedding);
         let _place = self.reads.acquire(&party).await;
         // The session is another one if an ACL with a host has been created during the wait.
         let session = self.gate.session(self.caller)?;
-        let mut consumer = consumer(&session, bytes_max).map_err(not_fetched)?;
+        let mut consumer = consumer(&session, supply, bytes_max).map_err(not_fetched)?;
         consumer.assign([partition.clone()]).map_err(not_fetched)?;
         consumer.seek(partition, offsets.start).map_err(not_fetched)?;
-        while consumer.position(partition).await.map_err(not_fetched)? < offsets.end {
-            let batches = consumer.poll_encoded(POLL_TIMEOUT).await.map_err(not_fetched)?;
+        let poll_timeout = if supply == Supply::Certain { POLL_TIMEOUT } else { PAUSE_MIN };
+        let mut had_response = false;
+        loop {
+            let position = consumer.position(partition).await.map_err(not_fetched)?;
+            let has_first_result = had_response || position > offsets.start;
+            if position >= offsets.end || supply == Supply::MayBeWithheld && has_first_result {
+                return Ok(Read::NoneBefore(position));
+            }
+            // The next poll returns the records of a response that has arrived by now.
+            had_response = consumer.lag(partition).is_some();
+            let batches = consumer.poll_encoded(poll_timeout).await.map_err(not_fetched)?;
             if !batches.is_empty()
                 && let Some(body) =
                     self.coding.run(&party, move || write(&batches, embedding, bytes_max)).await?
             {
-                return Ok(Some(body));
+                return Ok(Read::Records(body));
             }
         }
-        Ok(None)
     }
 }
 
@@ -147,12 +179,13 @@ fn not_fetched(error: Error) -> ApiError {
     }
 }
 
-fn consumer(session: &Session, bytes_max: usize) -> Result<Consumer, Error> {
+fn consumer(session: &Session, supply: Supply, bytes_max: usize) -> Result<Consumer, Error> {
     let config = ClientConfig::from_pairs([
         ("allow.auto.create.topics", "false"),
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", "none"),
         ("isolation.level", "read_committed"),
+        ("fetch.max.wait.ms", if supply == Supply::Certain { "500" } else { "10" }),
         ("max.poll.records", &RECORDS_MAX.to_string()),
         // Batches also have headers, which `max_bytes` does not count.
         ("fetch.max.bytes", &(bytes_max * 2 + 4096).to_string()),

@@ -43,7 +43,9 @@ pub fn failed(action: &str, error: &Error) -> ApiError {
     let general = ApiError::of_client(action, error);
     match error {
         _ if is_denied(error) => ApiError { code: FORBIDDEN, ..general },
-        _ if error.is_authentication() => ApiError { code: UNAUTHENTICATED, ..general },
+        _ if error.is_authentication() && !error.is_tls_rejection() => {
+            ApiError { code: UNAUTHENTICATED, ..general }
+        }
         _ => general,
     }
 }

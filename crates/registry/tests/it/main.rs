@@ -105,6 +105,7 @@ fn local(client: ClientConfig) -> AccessConfig {
         routes: Default::default(),
         address: Ipv4Addr::LOCALHOST.into(),
         allows_anonymous: false,
+        local_rights: ottla_registry::LocalRights::OfAnonymous,
         addresses: Default::default(),
     }
 }

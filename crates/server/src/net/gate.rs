@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use super::limits::Scope;
 use super::login_failure::{Cause, Failure, FailureLog};
+use super::revocation::{Registration, Revocations};
 use super::sasl::{Authenticated, LARGE_LOGINS_MAX, LOGIN_PROTECTION, Login, Request};
 use super::stopping::Stopping;
 use crate::api::{self, ListenerContext, Principal};
@@ -50,6 +51,7 @@ pub struct Gate {
     listener: Arc<ListenerContext>,
     security: Arc<ListenerSecurity>,
     stopping: Arc<Stopping>,
+    revocations: Arc<Revocations>,
     /// `connections.max.idle.ms`
     idle_max: Duration,
     failure_delay: Duration,
@@ -76,6 +78,8 @@ pub struct Credentials {
     pub session: Option<Box<SaslSession>>,
     /// Set if the client has named its software before a SASL login.
     pub software: Option<Box<Software>>,
+    /// Set if the credentials can be deleted or revoked.
+    pub registration: Option<Registration>,
 }
 
 /// A SASL session that has a lifetime.
@@ -96,12 +100,21 @@ pub enum Verdict {
 
 impl Credentials {
     pub fn anonymous() -> Self {
-        Self { principal: api::anonymous(), session: None, software: None }
+        Self::of(api::anonymous())
+    }
+
+    fn of(principal: Arc<Principal>) -> Self {
+        Self { principal, session: None, software: None, registration: None }
     }
 }
 
-fn principal(Identity { user, groups, is_token, .. }: Identity) -> Arc<Principal> {
-    Arc::new(Principal { r#type: "User".into(), name: user.into(), token_authenticated: is_token, groups })
+fn principal(Identity { user, groups, token_id, .. }: Identity) -> Arc<Principal> {
+    Arc::new(Principal {
+        r#type: "User".into(),
+        name: user.into(),
+        token_authenticated: token_id.is_some(),
+        groups,
+    })
 }
 
 impl Gate {
@@ -118,6 +131,7 @@ impl Gate {
         let delay_ms = listener.node.broker().context.config.layers().get(FAILURE_DELAY);
         Arc::new(Self {
             listener: Arc::clone(listener),
+            revocations: Revocations::start(listener, &security, stopping),
             security,
             stopping: Arc::clone(stopping),
             idle_max,
@@ -229,9 +243,13 @@ impl Gate {
         if let Some(tls) = &self.security.tls {
             tls.handshake(|config| login.connection.accept_tls(config)).await?;
         }
+        let chain = login.connection.peer_certificates();
+        let path = self.security.tls.as_ref().zip(chain).and_then(|(tls, chain)| tls.peer_path(chain));
         if let Some(sasl) = &self.security.sasl {
-            let credentials = self.credentials(login.authenticate(sasl).await?, None);
-            return Ok(Credentials { software: login.software.take().map(Box::new), ..credentials });
+            let authenticated = login.authenticate(sasl).await?;
+            let registration = self.revocations.register(login.peer, Some(&authenticated), path);
+            let software = login.software.take().map(Box::new);
+            return Ok(Credentials { software, registration, ..self.credentials(authenticated, None) });
         }
         let Some(certificate) = login.connection.peer_certificates().and_then(<[_]>::first) else {
             return Ok(Credentials::anonymous());
@@ -239,13 +257,14 @@ impl Gate {
         let subject = ottla_tls::subject_name(certificate)
             .ok_or_else(|| Failure::new(Cause::Tls, "cannot read the subject of the client's certificate"))?;
         let name = self.security.principals.map(&subject).map_err(|error| Failure::new(Cause::Tls, error))?;
-        Ok(Credentials { principal: principal(Identity::user(name)), session: None, software: None })
+        let registration = self.revocations.register(login.peer, None, path);
+        Ok(Credentials { registration, ..Credentials::of(principal(Identity::user(name))) })
     }
 
     fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Monotonic>) -> Credentials {
         let principal = principal(login.identity.clone());
         let session = login.expires.map(|_| Box::new(SaslSession { gate: Arc::clone(self), login, renewed }));
-        Credentials { principal, session, software: None }
+        Credentials { session, ..Credentials::of(principal) }
     }
 
     /// Logs a failure, and sends its response after the failure delay.
@@ -294,6 +313,7 @@ impl SaslSession {
         connection: &mut Connection,
         peer: SocketAddr,
         handshake: Request,
+        registration: Option<Registration>,
     ) -> io::Result<Credentials> {
         let (gate, began) = (&self.gate, clock::steady());
         let sasl = gate.security.sasl.as_ref().expect("invariant: only a SASL login has a session");
@@ -304,7 +324,11 @@ impl SaslSession {
             match timeout(gate.idle_max, login.reauthenticate(sasl, handshake, &self.login)).await {
                 Ok(Ok(authenticated)) => {
                     gate.successes.add(1);
-                    return Some(gate.credentials(authenticated, Some(began)));
+                    registration.iter().for_each(|it| it.renew(&authenticated));
+                    return Some(Credentials {
+                        registration,
+                        ..gate.credentials(authenticated, Some(began))
+                    });
                 }
                 Ok(Err(failure)) => gate.reject(&mut login, failure).await,
                 Err(_) => gate.log_timeout(&login, gate.idle_max),

@@ -286,6 +286,8 @@ impl Network {
                             }
                         };
                         if let Some(credentials) = credentials.filter(|_| admitted.keep()) {
+                            let stopping =
+                                credentials.registration.as_ref().map_or(stopping, |it| it.stopping());
                             super::connection::serve(
                                 connection,
                                 peer,

@@ -10,6 +10,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use ottla_login::TokenRules;
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::{Layers, split_listener_prefix};
+use ottla_tls::TrustSource;
 
 use crate::config::security::{ListenerConfigs, is_store_config};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
@@ -43,6 +44,10 @@ pub struct ClientAccess {
     pub configs: Vec<(&'static str, String)>,
     /// The listener that `bootstrap.servers` names.
     pub endpoint: Endpoint,
+    /// Whether the node has opened the listener. If not, its other configs are unknown, and connections fail.
+    pub is_open: bool,
+    /// The trust store that the listener has at each moment, which a dynamic config may replace.
+    pub trust: Option<TrustSource>,
     /// Whether the listener requires a client certificate.
     pub requires_certificate: bool,
     /// The listener's `sasl.enabled.mechanisms`.
@@ -72,8 +77,9 @@ impl Logins {
     ) -> Self {
         let ranked = ranked(config, choice).unwrap_or_default();
         let usable = ranked.iter().filter_map(|it| ClientAccess::to(config, bound, it).ok());
-        let usable =
-            Vec::from_iter(usable.filter(|it| it.endpoint.protocol.is_sasl() && !it.requires_certificate));
+        let usable = Vec::from_iter(
+            usable.filter(|it| it.is_open && it.endpoint.protocol.is_sasl() && !it.requires_certificate),
+        );
         let is_closed =
             |it: &Endpoint| it.protocol.is_sasl() && bound.iter().all(|(name, _)| *name != it.listener);
         let closed = Vec::from_iter(ranked.iter().filter(|it| is_closed(it)));
@@ -176,7 +182,7 @@ pub fn as_opened(config: &ServerConfig, layers: &Layers, listeners: &[Endpoint])
 }
 
 impl ClientAccess {
-    /// Returns the access to a listener, or why there is none. `bound` has the addresses of the Kafka listeners.
+    /// Returns the access to the chosen listener, or why the node has none. `bound` has the addresses of the Kafka listeners.
     pub fn new(
         config: &ServerConfig,
         bound: &[(String, SocketAddr)],
@@ -185,31 +191,40 @@ impl ClientAccess {
         Self::to(config, bound, ranked(config, choice)?.first().ok_or("this node has no broker listener")?)
     }
 
+    /// Returns whether a client without credentials can connect.
+    pub fn admits_anonymous(&self) -> bool {
+        self.is_open && !self.requires_certificate && !self.endpoint.protocol.is_sasl()
+    }
+
     fn to(
         config: &ServerConfig,
         bound: &[(String, SocketAddr)],
         endpoint: &Endpoint,
     ) -> Result<Self, String> {
-        let Endpoint { listener, protocol, .. } = endpoint;
-        let own = ListenerConfigs::new(&config.layers(), listener, *protocol)?;
-        let address = bound.iter().find(|(name, _)| name == listener);
-        let (_, address) = address.ok_or_else(|| format!("the listener {listener} is not open"))?;
-        let mut configs = vec![
-            ("bootstrap.servers", bootstrap(config, endpoint, *address)),
-            ("security.protocol", protocol.name().to_owned()),
-        ];
-        let tls = |name| own.get(name).filter(|_| protocol.is_tls());
-        configs.extend(TRUST_CONFIGS.into_iter().filter_map(|name| Some((name, tls(name)?))));
-        let requires_certificate =
-            tls(broker_key!("ssl.client.auth").name()).is_some_and(|it| it.eq_ignore_ascii_case("required"));
-        let mechanisms = own.value(broker_key!("sasl.enabled.mechanisms")).unwrap_or_default();
-        Ok(Self {
-            configs,
+        let Endpoint { listener, protocol, port, .. } = endpoint;
+        let address = bound.iter().find(|(name, _)| name == listener).map(|(_, address)| *address);
+        let bootstrap = bootstrap(config, endpoint, address.unwrap_or((Ipv4Addr::UNSPECIFIED, *port).into()));
+        let mut access = Self {
+            configs: vec![
+                ("bootstrap.servers", bootstrap),
+                ("security.protocol", protocol.name().to_owned()),
+            ],
             endpoint: endpoint.clone(),
-            requires_certificate,
-            mechanisms,
+            is_open: address.is_some(),
+            trust: None,
+            requires_certificate: false,
+            mechanisms: Vec::new(),
             excluded: Vec::new(),
-        })
+        };
+        if access.is_open {
+            let own = ListenerConfigs::new(&config.layers(), listener, *protocol)?;
+            let tls = |name| own.get(name).filter(|_| protocol.is_tls());
+            access.configs.extend(TRUST_CONFIGS.into_iter().filter_map(|name| Some((name, tls(name)?))));
+            access.requires_certificate = tls(broker_key!("ssl.client.auth").name())
+                .is_some_and(|it| it.eq_ignore_ascii_case("required"));
+            access.mechanisms = own.value(broker_key!("sasl.enabled.mechanisms")).unwrap_or_default();
+        }
+        Ok(access)
     }
 }
 

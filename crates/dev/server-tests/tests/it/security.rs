@@ -9,6 +9,7 @@ mod sasl;
 mod sessions;
 mod start;
 mod tls;
+mod withdrawal;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -58,8 +58,11 @@ impl Verifier {
                 if owner.expiry <= now {
                     return Err(reject("has expired"));
                 }
-                let identity =
-                    Identity { is_token: true, expiry: Some(owner.expiry), ..Identity::user(owner.user) };
+                let identity = Identity {
+                    token_id: Some(first.name.clone()),
+                    expiry: Some(owner.expiry),
+                    ..Identity::user(owner.user)
+                };
                 (self.token_credential(secret_key, &first.name, blocking).await?, identity)
             }
         };

@@ -29,7 +29,7 @@ async fn listener_without_a_handler_class_accepts_only_unsigned_tokens() {
         server(&format!("sasl.enabled.mechanisms=OAUTHBEARER\noauthbearer.sasl.jaas.config={OAUTH};"), "");
     let listener = listener.unwrap();
     let identity = exchange(&unsigned("ann"), &listener, &Store::default()).await.unwrap();
-    assert_eq!((&*identity.user, identity.is_token), ("ann", false));
+    assert_eq!((&*identity.user, &identity.token_id), ("ann", &None));
     assert!((1..=3_600_000).contains(&(identity.expiry.unwrap() - now())), "{identity:?}");
 
     let librdkafka = "sasl.mechanisms=OAUTHBEARER\nenable.sasl.oauthbearer.unsecure.jwt=true

@@ -91,7 +91,10 @@ async fn client_fails_if_the_server_cannot_prove_the_credential() {
 async fn delegation_token_logs_in_as_its_owner_until_it_expires() {
     let (listener, store) = (listener("delegation.token.secret.key=key "), Store::default());
     let identity = exchange(&token("valid", "key"), &listener, &store).await;
-    assert_eq!(identity, Ok(Identity { is_token: true, expiry: Some(Millis::MAX), ..Identity::user("ann") }));
+    assert_eq!(
+        identity,
+        Ok(Identity { token_id: Some("valid".into()), expiry: Some(Millis::MAX), ..Identity::user("ann") })
+    );
     assert_error(log_in(&token("valid", "other"), &listener).await, "wrong password for delegation token");
     assert_error(log_in(&token("expired", "key"), &listener).await, "token \"expired\" has expired");
     assert_error(log_in(&token("ann", "key"), &listener).await, "token \"ann\" does not exist");

@@ -18,6 +18,10 @@ impl Users {
         self.0.entry(user.to_owned()).or_insert_with(|| digest(&SHA256, password.as_bytes()));
     }
 
+    pub fn contains(&self, user: &str) -> bool {
+        self.0.contains_key(user)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

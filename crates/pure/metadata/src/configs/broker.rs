@@ -78,7 +78,7 @@ config_table! {
     String "rest.proxy.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves HTTP produce and fetch: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
     String "sasl.oauthbearer.groups.claim.name" = none, Any, ReadOnly internal, Honoured, "The claim of a signed token that lists the user's groups, for ACLs on `Group:` principals: a name, or a path such as `['a'].['b']`.";
     String "sasl.oauthbearer.groups.prefix" = "", Any, ReadOnly internal, Honoured, "Text that is put before the name of each group, so that the groups of two providers stay apart.";
-    Boolean "schema.registry.anonymous.writes" = "false", Any, ReadOnly internal, Honoured, "Whether other machines may change the schema registry if the cluster has no logins.";
+    Boolean "schema.registry.anonymous.writes" = "false", Any, ReadOnly internal, Honoured, "Whether callers may make all changes in a schema registry at which they cannot log in, from any machine and regardless of ACLs.";
     String "schema.registry.compatibility.level" = "BACKWARD", OneOfIgnoringCase(&["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]), ReadOnly internal, Honoured, "The compatibility level of the schema registry until one is set through its API.";
     String "schema.registry.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves the schema registry: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
     Int "schema.registry.max.schema.bytes" = "1048576", Between(1, 16_777_216), ReadOnly internal, Honoured, "The size of the largest schema that can be registered.";

@@ -33,7 +33,8 @@ impl Session<'_> {
         self.finish().await?;
         let RequestContext { api_version: version, correlation_id, peer, .. } = self.context;
         let handshake = sasl::Request { key: ApiKey::SaslHandshake, version, correlation_id, body };
-        self.credentials = session.renew(&mut self.connection, peer, handshake).await?;
+        let registration = self.credentials.registration.take();
+        self.credentials = session.renew(&mut self.connection, peer, handshake, registration).await?;
         self.context.principal = Arc::clone(&self.credentials.principal);
         Ok(())
     }

@@ -46,7 +46,11 @@ impl Ca {
     }
 
     fn list(&self) -> Vec<u8> {
-        let (this_update, serial_number) = (date_time_ymd(2000, 1, 1), REVOKED_SERIAL.into());
+        self.list_revoking(REVOKED_SERIAL)
+    }
+
+    fn list_revoking(&self, serial: u64) -> Vec<u8> {
+        let (this_update, serial_number) = (date_time_ymd(2000, 1, 1), serial.into());
         let entry = RevokedCertParams {
             serial_number,
             revocation_time: this_update,
@@ -166,4 +170,23 @@ async fn revoked_client_is_rejected_by_a_distribution_point_or_a_file() {
         assert_eq!(secured.principal_of(&peer(2)).await.unwrap(), "User:CN=node");
         secured.node.running.stop().await;
     }
+}
+
+#[tokio::test]
+async fn revocation_closes_only_the_open_connections_of_that_certificate() {
+    let _timer = ottla_timers::Timer::CredentialCheck.set_ms(10);
+    let (ca, file) = (Ca::new(), NamedTempFile::new().unwrap());
+    fs::write(&file, ca.list()).unwrap();
+    let peer = |serial: u64| ca.peer(|it| it.serial_number = Some(serial.into()));
+    let configs =
+        format!("{}ssl.client.auth=required\nssl.crl.location={}\n", peer(1), file.path().display());
+    let secured = Secured::start("SSL", &configs).await;
+    let mut revoked = connect(secured.address(), &peer(2)).await.unwrap();
+    let mut other = connect(secured.address(), &peer(3)).await.unwrap();
+    fs::write(&file, ca.list_revoking(2)).unwrap();
+    let node = &secured.node.running.node;
+    let endpoint = node.broker().context.config.listeners.iter().find(|it| it.listener == "SECURE").unwrap();
+    node.security().of(endpoint).unwrap().tls.as_ref().unwrap().reload_if_changed();
+    withdrawal::await_close(&mut revoked).await;
+    assert!(withdrawal::is_served(&mut other).await);
 }
