@@ -66,6 +66,9 @@ enum Action {
         /// Continue at the log start instead of at the table's offsets. The table keeps its rows
         #[arg(long)]
         to_earliest: bool,
+        /// Continue at the table's offsets even if its last rows differ from the topic's records
+        #[arg(long, conflicts_with = "to_earliest")]
+        force: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -88,8 +91,12 @@ pub fn run(Args { output, action }: Args) -> Result<()> {
             copy(load(&config.file)?, if until_end { Until::End } else { Until::Stopped })
         }
         Action::Status(config) => connect::run(status(load(&config.file)?, output)),
-        Action::Adopt { config, name, to_earliest, consent } => {
-            let restart = if to_earliest { Restart::Earliest } else { Restart::Kept };
+        Action::Adopt { config, name, to_earliest, force, consent } => {
+            let restart = match (to_earliest, force) {
+                (true, _) => Restart::Earliest,
+                (false, true) => Restart::Forced,
+                (false, false) => Restart::Kept,
+            };
             connect::run(adopt(load(&config.file)?, &name, restart, &consent, output)).map(drop)
         }
         Action::Repair { config, name, consent } => {
@@ -251,7 +258,7 @@ async fn adopt(
         }
     }
     consent.confirm(&match restart {
-        Restart::Kept => {
+        Restart::Kept | Restart::Forced => {
             format!("continue {name} at these offsets, and never copy the records of {topic} before them")
         }
         Restart::Earliest => {

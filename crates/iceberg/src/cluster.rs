@@ -162,7 +162,8 @@ impl Cluster {
     pub async fn check(&self, topic: &Topic, offsets: &Offsets) -> Result<ByPartition> {
         offsets.source.check(&topic.source)?;
         let ends = self.offsets(topic, OffsetSpec::Latest).await?;
-        ends.iter().try_for_each(|(partition, end)| offsets.check_end(*partition, *end))?;
+        let checked = ends.iter().try_for_each(|(partition, end)| offsets.check_end(*partition, *end));
+        checked.map_err(|cause| Error::Diverged(cause.0))?;
         Ok(ends)
     }
 }

@@ -19,6 +19,9 @@ pub enum Error {
     /// A repetition would fail too, until an operator acts. The table stops.
     #[error("{0}")]
     Permanent(String),
+    /// The table's next offset is past the log end. That holds until an adoption, although the log may grow.
+    #[error("{0}")]
+    Diverged(String),
     /// A record is invalid, and the config demands a stop.
     #[error("{place} is invalid: {cause}; to continue past it, set invalid.record.action to keep or drop")]
     InvalidRecord {
@@ -55,7 +58,7 @@ impl Error {
         match self {
             Self::Changed(_) | Self::Outage(_) => false,
             Self::Permanent(_) | Self::InvalidRecord { .. } | Self::Replaced | Self::Config(_) => true,
-            Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_) => true,
+            Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_) | Self::Diverged(_) => true,
             // A login that has worked fails while an identity provider is down. A consumer whose topic has been created
             // again has no position, and the next step finds the cause.
             Self::Client(Authentication { .. } | Invalid(_)) => false,

@@ -61,6 +61,8 @@ pub struct PartitionStatus {
 pub enum Restart {
     /// At the table's offsets.
     Kept,
+    /// At the table's offsets, without comparing its last rows with the topic.
+    Forced,
     /// At the log start offsets.
     Earliest,
     /// Where the rows of the table end.
@@ -134,6 +136,7 @@ impl Inspector {
         let stop = stop.filter(|it| !it.is_over(&offsets)).cloned();
         let mut status = TableStatus { stop, warning, ..self.compare(&topic, &offsets).await? };
         let Some(version) = version else { return Ok(status) };
+        status.problem = status.problem.or(version.metadata.divergence().map(Error::Diverged));
         if status.problem.is_some() {
             // The repair has to precede an adoption.
             let history = position::history(&self.catalog.files, &version.metadata).await;
@@ -189,6 +192,8 @@ impl Inspector {
     /// Plans that a table takes the current ids of its topic, or with [`Restart::Rows`] the offsets of its rows. Fails
     /// if kept offsets are past the topic's end, or if the topic has other records before them.
     pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
+        let (is_forced, is_kept) =
+            (restart == Restart::Forced, matches!(restart, Restart::Kept | Restart::Forced));
         let (topics, topic) = (self.topics().await?, self.topic(name)?);
         if !topics.contains(&name.into()) {
             return Err(Error::Config(format!("iceberg.topics does not select the topic {name}")));
@@ -203,9 +208,7 @@ impl Inspector {
             owner.check(&topic.source)?;
         }
         let history = position::history(&self.catalog.files, &version.metadata).await?;
-        if restart == Restart::Kept
-            && let Some(kept) = stored_offsets(&version.metadata, name)?
-        {
+        if is_kept && let Some(kept) = stored_offsets(&version.metadata, name)? {
             // Restored properties would make it copy records twice.
             let ends = position::no_ends(&topic);
             // An operator who adopts a new id may not know of the rollback, so it needs a repair first.
@@ -225,11 +228,7 @@ impl Inspector {
                 .iter_mut()
                 .for_each(|(partition, it)| *it = kept.position(*partition).offset.into());
         }
-        after.skipped = before
-            .as_ref()
-            .filter(|_| restart == Restart::Kept)
-            .map(|it| it.skipped.clone())
-            .unwrap_or_default();
+        after.skipped = before.as_ref().filter(|_| is_kept).map(|it| it.skipped.clone()).unwrap_or_default();
         after.has_restarted = if restart == Restart::Earliest {
             Some(true)
         } else {
@@ -248,8 +247,7 @@ impl Inspector {
         let mut status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // The rows may be those of an earlier topic. The next run then asks for an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
-        if let Some(before) =
-            before.as_ref().filter(|it| restart == Restart::Kept && it.source != topic.source)
+        if let Some(before) = before.as_ref().filter(|it| is_kept && !is_forced && it.source != topic.source)
         {
             let access = (&*self.catalog.files, &self.cluster);
             status.warning = last_rows::check(access, &version.metadata, &topic, before).await?;

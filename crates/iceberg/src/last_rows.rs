@@ -50,8 +50,15 @@ pub async fn check(
     let (name, starts) = (&topic.source.topic, cluster.offsets(topic, OffsetSpec::Earliest).await?);
     // Compaction explains a missing record, and so does a row of an earlier log.
     let may_lack_records = offsets.has_restarted == Some(true) || may_be_compacted(cluster, name).await;
+    let last_rows = match find(files, table, offsets).await {
+        // Another tool may write any format, and that must not prevent an adoption.
+        Err(Error::Permanent(cause)) => {
+            return Ok(Some(format!("cannot compare the table's last rows with the topic: {cause}")));
+        }
+        found => found?,
+    };
     let mut unknown = Vec::new();
-    for (partition, (offset, rows)) in find(files, table, offsets).await? {
+    for (partition, (offset, rows)) in last_rows {
         let comparison = match starts.get(&partition).is_some_and(|start| *start <= offset) {
             true => compare(cluster, &TopicPartition::new(name.as_str(), partition), offset, &rows).await?,
             false => Comparison::Unknown,
@@ -64,7 +71,8 @@ pub async fn check(
                 return Err(Error::Permanent(format!(
                     "the table's last row of partition {partition} is not the topic's record at offset {offset}, so \
                      records would be skipped. Copy the topic to a new table, with another iceberg.namespace, or add all \
-                     of it with `ottla iceberg adopt FILE {name} --to-earliest`"
+                     of it with `ottla iceberg adopt FILE {name} --to-earliest`. If only the rows or the timestamps were changed, \
+                     use --force"
                 )));
             }
         }

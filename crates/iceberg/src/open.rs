@@ -67,7 +67,10 @@ pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> R
         Some(offsets) => offsets,
         None => cluster.earliest(topic).await?,
     };
-    let log_ends = cluster.check(topic, &offsets).await?;
+    let (log_ends, divergence) = match cluster.check(topic, &offsets).await {
+        Err(Error::Diverged(cause)) => (ByPartition::new(), Some(cause)),
+        checked => (checked?, None),
+    };
     let history = position::check(&catalog.files, &version.metadata, &offsets, &log_ends).await?;
     if !history.is_noted_in(&version.metadata) {
         position::record(catalog, &name).await?;
@@ -75,7 +78,8 @@ pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> R
     // Brokers that have been upgraded report a topic id for the first time.
     offsets.source = topic.source.clone();
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);
-    let table = Table::new(Arc::clone(catalog), (version, history), offsets, context.memory.share())?;
+    let mut table = Table::new(Arc::clone(catalog), (version, history), offsets, context.memory.share())?;
+    table.divergence = table.divergence.or(divergence);
     let wanted = config.of_topic(&topic.source.topic);
     if wanted.mode == Mode::KeyValue && table.layout.has_value_columns() {
         warn!(table = name, "the mode is key_value, so new rows leave the table's other columns null");

@@ -74,7 +74,7 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms
         warn!(
             table,
             "expiring {early} snapshots before their retention ends, because the table's metadata exceeds {} MiB; raise \
-             iceberg.target.lag.ms or lower iceberg.snapshot.retention.ms",
+             iceberg.target.lag.ms, or keep snapshots for a shorter time",
             METADATA_BYTES_MAX >> 20
         );
     }

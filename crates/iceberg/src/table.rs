@@ -38,6 +38,8 @@ pub struct Table {
     pub encoder: RowEncoder,
     /// When [`Self::reload`] was last called.
     pub reloaded: Instant,
+    /// The cause of an [`Error::Diverged`], until another process commits offsets.
+    pub divergence: Option<String>,
     name: String,
     catalog: Arc<Catalog>,
     version: Version,
@@ -91,6 +93,7 @@ impl Table {
         warn_of_ignored(&name, &layout);
         Ok(Self {
             name,
+            divergence: version.metadata.divergence(),
             committed: offsets.clone(),
             offsets,
             encoder: RowEncoder::new(Arc::clone(&layout)),
@@ -216,6 +219,7 @@ impl Table {
         if history == History::Unknown && self.history != history {
             warn!(table = self.name, "{}", position::UNVERIFIED);
         }
+        self.divergence = self.divergence.take().or(version.metadata.divergence());
         (self.version, self.history) = (version, history);
         match outcome {
             Outcome::Pending => {}
@@ -233,6 +237,7 @@ impl Table {
                         "{cause}; continuing from its offsets. One writer per table is enough"
                     );
                 }
+                self.divergence = self.version.metadata.divergence();
                 self.restart_at(offsets);
                 return Err(Error::Changed(cause.into()));
             }
@@ -329,6 +334,17 @@ impl Table {
             }
         }
         Plan::new(shape, &self.layout).map(Ok).map_err(|cause| Error::Changed(cause.0))
+    }
+
+    /// Records a divergence in the table, after the last rows before it have been committed.
+    pub async fn record_divergence(&mut self) -> Result<()> {
+        if self.divergence.is_none() || self.version.metadata.divergence().is_some() {
+            return Ok(());
+        }
+        self.reload().await?;
+        let Some(cause) = &self.divergence else { return Ok(()) };
+        let version = self.catalog.commit(&self.name, &self.version, &Commit::Divergence(cause)).await?;
+        self.rebase(version).await
     }
 
     /// Returns whether the metadata is so large that snapshots must expire early.

@@ -158,6 +158,14 @@ impl<'a> Worker<'a> {
             }
             table.relieve().await?;
         }
+        if let Some(table) = table {
+            table.record_divergence().await?;
+            if let Some(cause) =
+                table.divergence.clone().filter(|_| self.failure.is_none() && !*context.shutdown.borrow())
+            {
+                return Err(Error::Diverged(cause));
+            }
+        }
         let topic = context.cluster.topic(self.name);
         // Another writer's offsets, which a commit can bring, may be those of another topic.
         if let (Some(table), Ok(Some(topic)), None) = (&table, &topic, &self.failure) {
@@ -206,7 +214,13 @@ impl<'a> Worker<'a> {
     /// Reports the table as stopped: in the log, for `status`, and in the metrics.
     async fn stop(&mut self, table: Option<&Table>, cause: &Error) {
         let (context, topic) = (self.context, &**self.name);
-        let retry = self.may_wait().then(|| format!(", and trying again in {} s", stop_pause().as_secs()));
+        let is_dropped = matches!(cause, Error::Dropped(_));
+        let is_lasting = !cause.is_refusal()
+            || !self.has_worked
+            || is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
+        let condition = if is_lasting { " if another table works" } else { "" };
+        let retry =
+            self.may_wait().then(|| format!(", and trying again in {} s{condition}", stop_pause().as_secs()));
         error!(topic, "stopping the table{}: {cause}", retry.unwrap_or_default());
         let mut needs_repair = false;
         if let Error::Permanent(_) = cause {
@@ -222,10 +236,6 @@ impl<'a> Worker<'a> {
             self.may_have_stored_stop = true;
             self.warn_of_group(stored);
         }
-        let is_dropped = matches!(cause, Error::Dropped(_));
-        let is_lasting = !cause.is_refusal()
-            || !self.has_worked
-            || is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
         let at = table.map_or(-1, |it| sum(&it.committed));
         self.stopped = Some(Stopped { at, must_reload: true, was_dropped: is_dropped });
         self.must_check_range = true;
@@ -237,7 +247,7 @@ impl<'a> Worker<'a> {
 
     /// Ends the stop of a table that has committed further records, or has none to copy.
     async fn note_progress(&mut self, table: Option<&Table>) {
-        let Some(open) = table else { return };
+        let Some(open) = table.filter(|it| it.divergence.is_none()) else { return };
         {
             let mut state = self.context.monitor.of(self.name);
             let is_idle = !open.has_changes()
@@ -352,7 +362,11 @@ impl<'a> Worker<'a> {
 
     /// Fails if a position is past its log end, and moves those below their log start.
     async fn check_range(&mut self, table: &mut Table, topic: &Topic) -> Result<()> {
-        self.context.cluster.check(topic, &table.offsets).await?;
+        let checked = self.context.cluster.check(topic, &table.offsets).await;
+        if let Err(Error::Diverged(cause)) = &checked {
+            table.divergence = Some(cause.clone());
+        }
+        checked?;
         for (partition, start) in self.context.cluster.offsets(topic, OffsetSpec::Earliest).await? {
             let next = table.offsets.position(partition).offset;
             if next < start {
@@ -386,7 +400,9 @@ impl<'a> Worker<'a> {
             let interval = Duration::from_millis(retention_ms as u64) / EXPIRIES_PER_RETENTION;
             self.last_expiry.is_none_or(|at| at.elapsed() >= interval)
         };
-        if retention_ms.is_some_and(is_due) || table.is_oversized() {
+        // Only a REST catalog's response has a limit, which takes precedence over an unlimited retention.
+        let may_expire_early = retention_ms.is_some() || self.context.config.rest.is_some();
+        if retention_ms.is_some_and(is_due) || may_expire_early && table.is_oversized() {
             match table.expire(retention_ms.unwrap_or(i64::MAX)).await {
                 Ok(()) => self.last_expiry = Some(Instant::now()),
                 Err(error) => warn!(topic, "cannot expire snapshots; the next commit tries again: {error}"),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::error::{Error, Result, as_id, items};
 use crate::history::{FINDING, History};
 use crate::manifest_list::Manifest;
-use crate::metadata::{ENCODINGS, ENGINE, LISTED_FILES, MAIN, TableMetadata};
+use crate::metadata::{DIVERGENCE, ENCODINGS, ENGINE, LISTED_FILES, MAIN, TableMetadata};
 use crate::offsets::{Offsets, PROPERTY};
 use crate::schema::TableSchema;
 
@@ -33,6 +33,8 @@ pub enum Commit<'a> {
     RemoveSchemas(&'a BTreeSet<i64>),
     /// Records that the rows do not end at the offsets, or withdraws that.
     Finding(&'a History),
+    /// Records why the topic does not continue the table at its offsets.
+    Divergence(&'a str),
 }
 
 /// The stored files that the next snapshot will add.
@@ -125,6 +127,10 @@ impl Commit<'_> {
                 requirements.push(assert_ref(MAIN));
                 json!([{"action": "set-properties", "updates": {FINDING: history.note(base)}}])
             }
+            Self::Divergence(cause) => {
+                requirements.push(assert_ref(MAIN));
+                json!([{"action": "set-properties", "updates": {DIVERGENCE: base.divergence_note(cause)}}])
+            }
             Self::RemoveSchemas(ids) => {
                 requirements.extend(base.refs.keys().map(|name| assert_ref(name)).chain([assert_schema]));
                 json!([{"action": "remove-schemas", "schema-ids": ids}])
@@ -171,6 +177,7 @@ impl Commit<'_> {
                 encodings(schema).into_iter().for_each(|it| json["properties"][ENCODINGS] = it.into());
             }
             Self::Finding(history) => json["properties"][FINDING] = history.note(base).into(),
+            Self::Divergence(cause) => json["properties"][DIVERGENCE] = base.divergence_note(cause).into(),
             Self::RemoveSchemas(ids) => {
                 list(&mut json["schemas"])
                     .retain(|it| it["schema-id"].as_i64().is_none_or(|id| !ids.contains(&id)));

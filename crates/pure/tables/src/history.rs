@@ -52,17 +52,15 @@ impl History {
         if !self.differs() {
             return json!({}).to_string();
         }
-        let committed_ms = table.offsets().ok().flatten().and_then(|it| it.committed_ms);
         let ends_at = if let Self::EndsAt(offsets) = self { Some(offsets.to_json()) } else { None };
-        json!({"committed_ms": committed_ms, "ends_at": ends_at}).to_string()
+        json!({"committed_ms": table.committed_ms(), "ends_at": ends_at}).to_string()
     }
 
     /// Returns whether a table has that property already, or has none that contradicts an agreement.
     pub fn is_noted_in(&self, table: &TableMetadata) -> bool {
-        let committed_ms = table.offsets().ok().flatten().and_then(|it| it.committed_ms);
         match self.differs() {
             true => table.json()["properties"][FINDING] == self.note(table),
-            false => Self::noted(table, committed_ms).is_none(),
+            false => Self::noted(table, table.committed_ms()).is_none(),
         }
     }
 

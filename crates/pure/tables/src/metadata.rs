@@ -17,6 +17,8 @@ pub(crate) const ENGINE: &str = "ottla";
 pub(crate) const LISTED_FILES: &str = "ottla.listed-files";
 /// The table property with the ids of the string columns that have JSON, and of those that have plain text.
 pub(crate) const ENCODINGS: &str = "ottla.encodings";
+/// The table property that records an offset past the log end. The topic no longer shows that once its log has grown.
+pub(crate) const DIVERGENCE: &str = "ottla.divergence";
 
 /// Returns the name of a topic's table.
 pub fn table_name(topic: &str) -> String {
@@ -145,6 +147,22 @@ impl TableMetadata {
 
     pub(crate) fn json_property(&self, name: &str) -> Value {
         self.json["properties"][name].as_str().and_then(|it| it.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns why the topic does not continue the table, if that was recorded after the last commit of offsets.
+    pub fn divergence(&self) -> Option<String> {
+        let note = self.json_property(DIVERGENCE);
+        let cause = note["cause"].as_str().filter(|_| note["committed_ms"] == json!(self.committed_ms()))?;
+        Some(cause.replace(char::is_control, " "))
+    }
+
+    pub(crate) fn divergence_note(&self, cause: &str) -> String {
+        json!({"committed_ms": self.committed_ms(), "cause": cause}).to_string()
+    }
+
+    /// Returns the time of the last commit of offsets.
+    pub(crate) fn committed_ms(&self) -> Option<i64> {
+        self.offsets().ok().flatten()?.committed_ms
     }
 
     /// Returns the property `ottla.offsets`, or `None` if the table does not have it.

@@ -91,7 +91,8 @@ impl Offsets {
         match self.position(partition).offset {
             next if next > log_end => Err(Error(format!(
                 "the table's next offset {next} is past the log end {log_end} of partition {partition}, so new records \
-                 would be skipped. To copy the whole topic again, run `ottla iceberg adopt FILE {} --to-earliest`",
+                 would be skipped. To copy the whole topic again, run `ottla iceberg adopt FILE {} --to-earliest`; omit \
+                 that option once the topic has its earlier records again",
                 self.source.topic
             ))),
             _ => Ok(()),

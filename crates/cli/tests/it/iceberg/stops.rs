@@ -92,11 +92,14 @@ fn status_shows_the_writers_cause_until_a_run_has_worked() {
 
 #[test]
 fn oldest_snapshots_expire_early_while_the_metadata_is_too_large() {
-    let lake = Lake::start("");
-    lake.copy_each(&["a", "b", "c", "d"]);
+    let mut lake = Lake::start("iceberg.snapshot.retention.ms=-1");
+    lake.copy_each(&["a", "b", "c"]);
     lake.edit(|json| {
         (0..3).for_each(|at| json["snapshots"][at]["summary"]["padding"] = "x".repeat(6 << 20).into())
     });
+    lake.copy_each(&["d"]);
+    assert_eq!(lake.metadata("orders").snapshots.len(), 4);
+    lake.configs.clear();
     lake.send("orders", "e");
     lake.copy(0, "expiring 2 snapshots before their retention ends");
     assert_eq!((lake.values(), lake.metadata("orders").snapshots.len()), ("a b c d e".into(), 3));
@@ -112,10 +115,42 @@ fn adoption_fails_if_the_topic_has_other_records_at_the_tables_last_rows() {
     };
     replace_topic("a new newer newest");
     lake.expect("adopt FILE orders --yes", 1, "is not the topic's record at offset 2");
+    lake.expect("adopt FILE orders --force", 2, "pass --yes");
     prints(&lake.address, "records delete orders --before 3 --yes");
     lake.expect("adopt FILE orders", 2, "no longer has the record of the table's last row");
     replace_topic("a b c d");
     lake.expect("adopt FILE orders --yes", 0, "adopted");
     lake.copy(0, "");
     assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn adoption_only_warns_of_a_data_file_that_it_cannot_read() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    for file in lake.path("orders/data").read_dir().unwrap() {
+        fs::write(file.unwrap().path(), "another format").unwrap();
+    }
+    prints(&lake.address, "topics delete orders --yes");
+    lake.send("orders --create -p 0", "a b");
+    lake.expect("adopt FILE orders --yes", 0, "cannot compare the table's last rows");
+}
+
+#[test]
+fn table_past_the_log_end_stays_stopped_after_the_log_has_grown() {
+    let (_timer, lake) = (Timer::IcebergRefusal.set_ms(100), Lake::start("iceberg.target.lag.ms=1000"));
+    lake.copy_each(&["a"]);
+    replace(&lake.metadata_file("orders"), r#"{\"0\":1"#, r#"{\"0\":3"#);
+    lake.send("other --create", "x");
+    let (mut writer, cause) = (lake.follow(), "next offset 3 is past the log end 1");
+    writer.wait_for(cause);
+    lake.send("orders", "b c d");
+    lake.expect("status FILE", 1, cause);
+    (0..3).for_each(|_| writer.wait_for(cause));
+    lake.copy(1, cause);
+    assert_eq!(lake.values(), "a");
+
+    lake.expect("adopt FILE orders --to-earliest --yes", 0, "adopted");
+    until(|| lake.values() == "a a b c d");
+    until(|| lake.command("status FILE").output().unwrap().status.success());
 }
