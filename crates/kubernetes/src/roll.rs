@@ -225,16 +225,18 @@ impl Roll<'_> {
         pods.truncate(pods.iter().filter(|pod| pod.state != State::Ready).count().max(1));
         let mut obstacles = Vec::new();
         for pod in pods {
-            if let Poll::Pending(obstacle) =
-                found.list_store(self.job, self.admin, &mut self.listings, pod).await
-            {
-                return Ok(obstacle);
-            }
             let verdict = self.can_stop(pod.node, voters).await?;
             if verdict.obstacles.is_empty() {
+                if let Poll::Pending(obstacle) =
+                    found.list_store(self.job, self.admin, &mut self.listings, pod).await
+                {
+                    return Ok(obstacle);
+                }
                 found.remember(self.job, pod.node)?;
                 return self.stop(pod, &verdict);
             }
+            // An object that is lost during the wait is not the new pod's fault.
+            self.listings.forget(pod);
             let causes = Vec::from_iter(verdict.obstacles.iter().map(|it| it.text.as_str())).join("; ");
             obstacles.push(format!("pod {} cannot stop: {causes}", pod.name));
             if verdict.is_final() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_admin::scrub::TierListing;
 use ottla_client::Admin;
+use ottla_model::ErrorCode;
 use tokio::time::Instant;
 
 use crate::job::{Job, Poll};
@@ -60,6 +61,10 @@ struct Requested {
 }
 
 impl Listings {
+    /// Makes the next request for a pod start a new listing.
+    pub fn forget(&mut self, pod: &Pod) {
+        self.0.remove(&pod.uid().to_string());
+    }
     /// Returns the number of offsets that the store of a pod lacks, or `None` if its broker cannot find that out.
     pub async fn missing_offsets(&mut self, job: &Job, admin: &Admin, pod: &Pod) -> Poll<Option<i64>> {
         let first = Requested { since: Instant::now(), must_start: true };
@@ -75,7 +80,15 @@ impl Listings {
         match listing {
             Ok(TierListing { pending: 1.., .. }) => {}
             Ok(TierListing { failed: 0, missing_offsets, .. }) => return Poll::Ready(Some(missing_offsets)),
-            Err(error) if !error.is_retriable() => return Poll::Ready(None),
+            Err(error) if !error.is_retriable() => {
+                if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) {
+                    job.warn(&format!(
+                        "cannot check the store of pod {}: this Job's user needs ALTER on the cluster",
+                        pod.name
+                    ));
+                }
+                return Poll::Ready(None);
+            }
             _ if requested.since.elapsed() < RETRY_TIME => requested.must_start = true,
             partial => {
                 job.warn(&format!("pod {} cannot list all objects of its tiered replicas", pod.name));
