@@ -21,8 +21,7 @@ pub enum Part {
     Broker,
 }
 
-/// What a voter needs before it votes, while no leader has written to its log. With an empty log it cannot know whether
-/// its cluster is new, or its disk is. With imported state it cannot know whether another voter has a later import.
+/// What a voter with an empty log needs before it votes. It cannot know whether its cluster is new, or its disk is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirstElection {
     /// Nothing, as in Apache Kafka. A majority of empty voters forms a new cluster.
@@ -62,6 +61,8 @@ pub struct RaftConfig {
     /// Whether the leader's snapshot replaces a longer seed. A seed is a snapshot of epoch 0, which no leader wrote,
     /// such as imported data. Replicas may start from different seeds, and elections prefer the longest.
     pub adopts_leaders_seed: bool,
+    /// Whether a voter that has only a seed votes for a seed only once it knows that no voter has a longer one.
+    pub awaits_longest_seed: bool,
     /// Of all random choices: election timeouts, bootstrap servers. Another one for every node and start.
     pub seed: u64,
     #[cfg(test)]
@@ -110,6 +111,7 @@ impl RaftConfig {
             fetch_snapshot_bytes_max: 1 << 20,
             auto_join: false,
             first_election: FirstElection::default(),
+            awaits_longest_seed: false,
             adopts_leaders_seed: false,
             seed: 0,
             #[cfg(test)]

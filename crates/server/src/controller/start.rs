@@ -169,11 +169,12 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
             raft.first_election = FirstElection::Never;
         }
     }
-    if config.roles.controller
-        && !config.static_broker.contains_key(broker_key!("controller.quorum.first.election").name())
-        && has_only_migrated_state(log_dir)
-    {
-        raft.first_election = FirstElection::All;
+    let is_majority_chosen = config
+        .static_broker
+        .get(broker_key!("controller.quorum.first.election").name())
+        .is_some_and(|it| it.trim() == "majority");
+    if config.roles.controller && !is_majority_chosen && has_only_migrated_state(log_dir) {
+        raft.awaits_longest_seed = true;
         tracing::info!(
             "the first election after a migration waits until all voters run, so that the latest zxid wins; if one is \
              lost for good, set controller.quorum.first.election=majority"

@@ -314,10 +314,13 @@ impl Raft {
     /// leader requests pre-votes, and so reports its log end.
     pub(super) fn may_vote_for(&self, end: LogPosition) -> bool {
         let is_most_recent = |id: &NodeId| self.log_ends.get(id).is_some_and(|other| end >= *other);
+        // No leader writes in epoch 0, so a log that ends there has only a seed.
+        let compares_seeds = self.log.end.epoch.max(end.epoch) <= LeaderEpoch(0);
         match self.config.first_election {
-            // No leader writes in epoch 0, so a log that ends there has only imported state.
-            _ if self.log.end.offset > Offset::ZERO && self.log.end.epoch > LeaderEpoch(0) => true,
-            _ if self.log.end.offset > Offset::ZERO && end.epoch > LeaderEpoch(0) => true,
+            _ if self.log.end.offset > Offset::ZERO => {
+                !(self.config.awaits_longest_seed && compares_seeds)
+                    || self.other_voters().iter().all(is_most_recent)
+            }
             FirstElection::Majority => true,
             FirstElection::Never if end.offset == Offset::ZERO => false,
             FirstElection::All | FirstElection::Never => self.other_voters().iter().all(is_most_recent),

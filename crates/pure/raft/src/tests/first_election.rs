@@ -90,6 +90,7 @@ fn one_empty_voter_rejoins_but_a_cluster_that_has_existed_does_not_form_again() 
 fn majority_with_an_earlier_import_waits_for_the_voter_that_has_the_latest() {
     for seed in SEEDS {
         let mut world = formatted(seed);
+        world.awaits_longest_seed = true;
         [(1, 100), (2, 100), (3, 101)].into_iter().for_each(|(id, end)| world.migrate(id, Offset(end)));
         assert_eq!(elect(&mut world, &[1, 2]), None);
         assert_eq!(elect(&mut world, &[3]), Some(3));
@@ -97,5 +98,14 @@ fn majority_with_an_earlier_import_waits_for_the_voter_that_has_the_latest() {
         // Later elections need only a majority.
         world.crash(3);
         assert!(elect(&mut world, &[]).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn restored_majority_does_not_wait() {
+    for seed in SEEDS {
+        let mut world = formatted(seed);
+        VOTERS.into_iter().for_each(|id| world.migrate(id, Offset(100)));
+        assert!(elect(&mut world, &[1, 2]).is_some(), "seed {seed}");
     }
 }

@@ -152,6 +152,7 @@ pub struct World {
     pub planted_bug: Option<PlantedBug>,
     pub auto_join: bool,
     pub first_election: FirstElection,
+    pub awaits_longest_seed: bool,
     /// Whether leaders reject FetchSnapshot as Apache Kafka 4.4.0 does: without their epoch.
     pub is_apache: bool,
     pub part: BTreeMap<i32, Part>,
@@ -192,6 +193,7 @@ impl World {
             planted_bug: None,
             auto_join: false,
             first_election: FirstElection::default(),
+            awaits_longest_seed: false,
             is_apache: false,
             part: BTreeMap::new(),
             nodes: BTreeMap::new(),
@@ -244,6 +246,7 @@ impl World {
         config.seed = self.random.below(u64::MAX);
         config.auto_join = self.auto_join;
         config.first_election = self.first_election;
+        config.awaits_longest_seed = self.awaits_longest_seed;
         config.planted_bug = self.planted_bug;
         if disk.configured.is_empty() {
             config.bootstrap =
