@@ -19,7 +19,7 @@ pub enum Error {
     /// A repetition would fail too, until an operator acts. The table stops.
     #[error("{0}")]
     Permanent(String),
-    /// The table's next offset is past the log end. That holds until an adoption, although the log may grow.
+    /// The log has been truncated below the table's next offset. That holds until an adoption, whatever the log shows later.
     #[error("{0}")]
     Diverged(String),
     /// A record is invalid, and the config demands a stop.

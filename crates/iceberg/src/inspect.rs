@@ -251,6 +251,18 @@ impl Inspector {
         {
             let access = (&*self.catalog.files, &self.cluster);
             status.warning = last_rows::check(access, &version.metadata, &topic, before).await?;
+        } else if version.metadata.divergence().is_some() && is_kept {
+            status.warning = Some(
+                "the log has been truncated, so any new records before these offsets are skipped".into(),
+            );
+        } else if let Some(cause) = version.metadata.divergence().filter(|_| restart == Restart::Rows) {
+            // The commit would end the stop. That is right only after a rollback to rows that the topic still has.
+            let access = (&*self.catalog.files, &self.cluster);
+            match last_rows::check(access, &version.metadata, &topic, &after).await {
+                Ok(None) if history.differs() => {}
+                Err(error) if !error.is_permanent() => return Err(error),
+                _ => return Err(Error::Diverged(cause)),
+            }
         }
         let stored_ms = before.as_ref().and_then(|it| it.committed_ms);
         let is_restored = matches!(&history, History::EndsAt(it) if it.committed_ms > stored_ms);

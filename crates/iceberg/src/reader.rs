@@ -91,7 +91,7 @@ impl Reader {
             return Err(Error::Changed("the topic has been deleted or replaced".into()));
         }
         if let Err(ottla_client::Error::Truncated { partition, offset, .. }) = &polled {
-            return Err(Error::Permanent(format!(
+            return Err(Error::Diverged(format!(
                 "the log of {partition} was truncated below the table's next offset {offset}, as after an unclean \
                  election. To continue at that offset, without any new records before it, run `ottla iceberg adopt FILE \
                  {}`; to copy the whole topic again, add --to-earliest",

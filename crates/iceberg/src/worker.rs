@@ -42,6 +42,9 @@ pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
     let (mut worker, mut table) = (Worker::new(context, name), None);
     loop {
         let stepped = worker.step(&mut table).await;
+        if let (Err(Error::Diverged(cause)), Some(table)) = (&stepped, &mut table) {
+            table.divergence = Some(cause.clone());
+        }
         worker.publish(table.as_ref());
         let cause = match stepped {
             Ok(Continue(())) => {
@@ -88,6 +91,8 @@ struct Worker<'a> {
     /// The sum of the positions when the table was opened.
     first_positions: Option<i64>,
     must_check_range: bool,
+    /// The error of a fetch whose offset was out of range, until the range has been checked.
+    out_of_range: Option<Error>,
     last_commit: Instant,
     last_expiry: Option<Instant>,
     rests_until: Instant,
@@ -117,6 +122,7 @@ impl<'a> Worker<'a> {
             ends: None,
             first_positions: None,
             must_check_range: false,
+            out_of_range: None,
             last_commit: Instant::now(),
             last_expiry: None,
             rests_until: Instant::now(),
@@ -159,7 +165,12 @@ impl<'a> Worker<'a> {
             table.relieve().await?;
         }
         if let Some(table) = table {
-            table.record_divergence().await?;
+            match table.record_divergence().await {
+                Err(error) if error.is_permanent() => {
+                    warn!(topic = &**self.name, "cannot record the table's stop: {error}")
+                }
+                recorded => recorded?,
+            }
             if let Some(cause) =
                 table.divergence.clone().filter(|_| self.failure.is_none() && !*context.shutdown.borrow())
             {
@@ -190,8 +201,8 @@ impl<'a> Worker<'a> {
         self.reader = Reader::default();
         self.converter.clear();
         if matches!(&error, Error::Client(it) if it.code() == Some(ErrorCode::OffsetOutOfRange)) {
-            self.must_check_range = true;
-            self.retries.failed(Some(self.name), &Error::Changed(error.to_string())).await;
+            // The pause follows the check, because the log may soon grow past the offset.
+            (self.must_check_range, self.out_of_range) = (true, Some(Error::Changed(error.to_string())));
         } else if !error.is_permanent() {
             self.retries.failed(Some(self.name), &error).await;
         } else if let Some(first) = self.failure.take() {
@@ -324,6 +335,9 @@ impl<'a> Worker<'a> {
         if self.must_check_range {
             context.interruptible(self.check_range(table, topic)).await?;
         }
+        if let Some(error) = self.out_of_range.take() {
+            self.retries.failed(Some(self.name), &error).await;
+        }
         refresh(context, table, self.target_lag.max(QUIET_RELOAD_MIN)).await?;
         if !self.wants_turn(table) {
             sleep(TICK).await;
@@ -362,11 +376,7 @@ impl<'a> Worker<'a> {
 
     /// Fails if a position is past its log end, and moves those below their log start.
     async fn check_range(&mut self, table: &mut Table, topic: &Topic) -> Result<()> {
-        let checked = self.context.cluster.check(topic, &table.offsets).await;
-        if let Err(Error::Diverged(cause)) = &checked {
-            table.divergence = Some(cause.clone());
-        }
-        checked?;
+        self.context.cluster.check(topic, &table.offsets).await?;
         for (partition, start) in self.context.cluster.offsets(topic, OffsetSpec::Earliest).await? {
             let next = table.offsets.position(partition).offset;
             if next < start {

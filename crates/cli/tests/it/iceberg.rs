@@ -343,8 +343,16 @@ fn log_that_was_truncated_and_has_grown_again_stops_the_table() {
     assert!(lake.home.shell(forget).status().unwrap().success());
     lake.restart_node("data");
     lake.send("orders", "c d");
-    lake.copy(1, "was truncated below the table's next offset 2");
+    let cause = "was truncated below the table's next offset 2";
+    lake.copy(1, cause);
+    // The leader epochs no longer show the truncation.
+    prints(&lake.address, "records delete orders --before 2 --yes");
+    lake.copy(1, cause);
+    lake.expect("repair FILE orders --yes", 1, cause);
     assert_eq!(lake.values(), "a b");
+    lake.expect("adopt FILE orders --yes", 0, "new records before these offsets are skipped");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b d");
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub(crate) const ENGINE: &str = "ottla";
 pub(crate) const LISTED_FILES: &str = "ottla.listed-files";
 /// The table property with the ids of the string columns that have JSON, and of those that have plain text.
 pub(crate) const ENCODINGS: &str = "ottla.encodings";
-/// The table property that records an offset past the log end. The topic no longer shows that once its log has grown.
+/// The table property that records a truncation of the log. The topic does not show that for long.
 pub(crate) const DIVERGENCE: &str = "ottla.divergence";
 
 /// Returns the name of a topic's table.
