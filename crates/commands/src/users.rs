@@ -33,7 +33,7 @@ pub enum Action {
         #[command(flatten)]
         password: PasswordSource,
     },
-    /// Delete the SCRAM credentials of users; their ACLs, quotas, tokens and open connections remain
+    /// Delete the SCRAM credentials of users, which closes their connections; their ACLs, quotas and tokens remain
     Delete {
         /// The user names
         #[arg(required = true)]

@@ -96,7 +96,7 @@ impl Session {
         self.admin.client().api_timeout() * 3 / 10
     }
 
-    /// Logs in again, because brokers keep the open connections of a deleted user. Fails only if they reject that.
+    /// Logs in again, because connections outlive a changed password. Fails only if they reject that.
     pub async fn verify(&self) -> Result<(), Failure> {
         *self.verified.lock() = Instant::now();
         match timeout(self.detail_timeout(), Admin::new(&self.config)?.client().updated_metadata()).await {

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_admin::login::{CallerAddresses, Identity, Route, Routes, Visitor, with_defaults};
+use ottla_admin::login::{CallerAddresses, Identity, LoginFailure, Route, Routes, Visitor, with_defaults};
 use ottla_auth::acl::Operation;
 use ottla_client::{Client, ClientConfig};
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
@@ -228,6 +228,9 @@ impl Gate {
             Ok(true) => return Ok(()),
             // Old brokers do not report rights.
             _ if is_anonymous && lacks_authorizer(client).await => return Ok(()),
+            Err(error) if !is_anonymous && LoginFailure::of(&error) == LoginFailure::Rejected => {
+                return Err(logins::rejection());
+            }
             Err(error) => return Err(ApiError::of_client("check the caller's rights", &error)),
             Ok(false) if is_anonymous => {
                 format!("User:ANONYMOUS needs {right} for this change. {ALLOW_ANONYMOUS}")

@@ -35,9 +35,9 @@ pub fn service(config: &ServerConfig, registry: NodeRegistry) -> Option<Service>
             let addresses = caller_addresses(&context.cluster);
             let console =
                 ConsoleConfig { is_https: http.is_https(), registry, visitor_registry, addresses, ..console };
-            info!("the console is at {}", http.url());
             warn_of_exposure(&console);
             http.mount(Handler::of_service(ottla_console::router(console)));
+            info!("the console is at {}", http.url());
         }
         Ok(context.stop.received())
     });

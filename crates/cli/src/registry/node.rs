@@ -60,8 +60,8 @@ impl NodeRegistry {
                 let allows_anonymous = context.config.registry.allows_anonymous_proxy;
                 let access =
                     access(&context, port, identity_at(&context.client, &context.logins)?, allows_anonymous)?;
+                port.mount(ottla_registry::proxy(access.clone()));
                 announce(super::Service::Proxy, port.url(), &access);
-                port.mount(ottla_registry::proxy(access));
             }
             Ok(context.stop.received())
         });
@@ -96,9 +96,9 @@ fn serve_registry(
         false => (Identity::Shared, Routes::default()),
     };
     let access = access(context, port, identity, context.config.registry.allows_anonymous_writes)?;
-    announce(super::Service::Registry, port.url(), &access);
-    let registry = Registry::new(topic.clone(), access);
+    let registry = Registry::new(topic.clone(), access.clone());
     port.mount(registry.handler());
+    announce(super::Service::Registry, port.url(), &access);
     Ok(registry)
 }
 

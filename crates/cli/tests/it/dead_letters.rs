@@ -58,6 +58,7 @@ fn change_of_a_groups_configs_needs_the_rights_that_the_brokers_would_use() {
     set("g", &format!("{NAME}=dlq.ann"), 0, "");
     run("acls remove ann --operation write --topic dlq. --prefixed --yes");
     set("g", &format!("{NAME}=dlq.billing"), 1, "need WRITE");
+    set("g", &COPY.replace("true", "false"), 0, "");
 
     run("configs set broker default balancer.exclude.topics=t --yes");
     run("acls add ann --operation alter-configs --cluster");

@@ -10,6 +10,7 @@ use std::{fs, thread};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ottla_poll::until;
+use ottla_timers::Timer;
 use ottla_tls::CertificateAuthority;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -253,6 +254,21 @@ fn failed_logins_are_logged_once_in_ten_seconds_with_the_callers_address() {
     }
     // The fourth line is the broker's.
     assert!(count("authenticat") <= 4 * intervals, "{log}");
+}
+
+#[test]
+fn caller_continues_with_its_other_mechanism_until_that_is_deleted_too() {
+    let (_timers, home) = ([Timer::HttpLogin.set_ms(0), Timer::CredentialCheck.set_ms(20)], Home::new());
+    let (mut node, [registry, ..]) = start_secured(&home);
+    administer(&home, "users set two --password 2");
+    administer(&home, "acls add two --operation write --topic t");
+    let change = || registry.login("two:2").status("PUT /config/t-value", r#"{"compatibility":"FULL"}"#);
+    assert_eq!(change(), 200);
+    administer(&home, "users delete two --mechanism SCRAM-SHA-512 --yes");
+    node.wait_for("closing open connections");
+    assert_eq!(change(), 200);
+    administer(&home, "users delete two --yes");
+    assert_eq!(change(), 401);
 }
 
 #[test]

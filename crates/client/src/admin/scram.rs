@@ -86,7 +86,8 @@ impl Admin {
         self.alter_scram_credential(request).await
     }
 
-    /// Deletes a user's credential for one mechanism. Open connections of the user are not closed.
+    /// Deletes a user's credential for one mechanism. Ottla closes the connections that have used it, and Apache Kafka
+    /// does not.
     ///
     /// # Errors
     /// RESOURCE_NOT_FOUND if the user has no such credential.

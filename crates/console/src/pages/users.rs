@@ -88,7 +88,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
     let (user, mechanism) = (visit.params.get("user"), mechanism(visit)?);
     let form = Form::new(visit, "Delete credential", "/users")
         .dangerous()
-        .text("The user can no longer log in with this mechanism. Open connections and ACLs stay.")
+        .text("The user can no longer log in with this mechanism. Ottla closes its connections. ACLs stay.")
         .fact("User", Cell::code(user))
         .fact("Mechanism", Cell::text(mechanism.name()))
         .keep(&["user", "mechanism"]);

@@ -82,6 +82,8 @@ pub enum Timer {
     RegistryTakeover,
     /// The time between two checks of open connections for deleted users and revoked certificates.
     CredentialCheck,
+    /// The time for which the registry and the proxy count credentials as verified.
+    HttpLogin,
 }
 
 thread_local! {

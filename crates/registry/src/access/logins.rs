@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_admin::login::{Credentials, FailureLog, InvalidCredentials, LoginFailure};
 use ottla_client::{Client, ClientConfig, Error};
 use ottla_http::{FairQueue, LoginQueue, Party};
+use ottla_timers::Timer;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -31,7 +32,7 @@ const LOGINS_MAX: usize = 8;
 
 pub type HeaderDigest = [u8; 32];
 
-type Route = Arc<ottla_admin::login::Route>;
+pub type Route = Arc<ottla_admin::login::Route>;
 
 pub struct Logins {
     /// In the order in which they are tried.
@@ -65,6 +66,10 @@ impl Login {
 
     pub fn digest(&self) -> HeaderDigest {
         self.digest
+    }
+
+    pub fn route(&self) -> &Route {
+        &self.route
     }
 
     /// Returns the config of a client with these credentials.
@@ -121,7 +126,7 @@ impl Logins {
         }
         let (digest, party) = (Sha256::digest(header).into(), Party::User(credentials.user().into()));
         let remembered = || self.verified.lock().get(&digest).map(|it| (it.value.clone(), it.at));
-        let is_fresh = |(_, at): &(Route, Instant)| at.elapsed() < verified_for;
+        let is_fresh = |(_, at): &(Route, Instant)| at.elapsed() < Timer::HttpLogin.or(verified_for);
         let known = remembered();
         let _place = match &known {
             None => (Some(self.first_logins.acquire(address, credentials.user()).await), None),
@@ -149,7 +154,7 @@ impl Logins {
             return Err(ApiError::new(UNAVAILABLE, message));
         }
         self.verified.lock().remove(&digest);
-        Err(ApiError::new(UNAUTHENTICATED, "The login failed. Check the credentials"))
+        Err(rejection())
     }
 
     fn remember(&self, login: Login) -> Login {
@@ -161,6 +166,11 @@ impl Logins {
         table::insert(&mut verified, VERIFIED_MAX, login.digest, entry);
         login
     }
+}
+
+/// Returns the error for credentials that the brokers have rejected.
+pub fn rejection() -> ApiError {
+    ApiError::new(UNAUTHENTICATED, "The login failed. Check the credentials")
 }
 
 async fn log_in(credentials: &Credentials, route: &Route) -> Result<(), Error> {

@@ -11,7 +11,7 @@ use ottla_http::{FairQueue, Party};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::logins::{HeaderDigest, Login};
+use super::logins::{HeaderDigest, Login, Route};
 use super::producers::Producers;
 use super::table::{self, Entry};
 
@@ -37,6 +37,8 @@ pub struct Session {
     pub client: Client,
     pub producers: Producers,
     started: Instant,
+    /// A login takes another route once the credential of its mechanism has been deleted.
+    route: Option<Route>,
 }
 
 impl Sessions {
@@ -48,15 +50,19 @@ impl Sessions {
     pub fn get(&self, login: Option<&Login>, origin: &Origin, owner: Party) -> Result<Arc<Session>, Error> {
         let (key, now) = ((login.map(Login::digest), origin.address()), Instant::now());
         let mut sessions = self.table.lock();
-        if let Some(entry) = sessions.get_mut(&key).filter(|it| it.value.started.elapsed() < Login::LIFETIME)
-        {
+        let route = login.map(Login::route);
+        let is_current = |it: &Session| {
+            it.started.elapsed() < Login::LIFETIME
+                && it.route.as_ref().map(Arc::as_ptr) == route.map(Arc::as_ptr)
+        };
+        if let Some(entry) = sessions.get_mut(&key).filter(|it| is_current(&it.value)) {
             entry.at = now;
             return Ok(entry.value.clone());
         }
         let config = login.map_or_else(|| Ok(self.client.clone()), Login::client_config)?;
         let client = Client::new(&origin.client_config(&config))?;
         let producers = Producers::new(client.clone(), self.idle_producers.clone());
-        let session = Arc::new(Session { client, producers, started: now });
+        let session = Arc::new(Session { client, producers, started: now, route: route.cloned() });
         if sessions.is_empty() {
             tokio::spawn(close_idle(Arc::downgrade(&self.table)));
         }

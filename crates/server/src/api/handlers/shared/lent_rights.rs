@@ -74,8 +74,9 @@ pub async fn check(
             return Err((ErrorCode::ClusterAuthorizationFailed, message.to_owned()));
         }
     }
-    let is_changed =
-        [LETTER_TOPIC, COPIES].into_iter().any(|name| set(name).is_some_and(|it| it != before(name)));
+    let is_on = |value: &str| value.eq_ignore_ascii_case("true");
+    let is_changed = set(LETTER_TOPIC).is_some_and(|it| it != before(LETTER_TOPIC))
+        || set(COPIES).is_some_and(is_on) && !is_on(before(COPIES));
     if kind != ConfigResourceType::Group || !is_changed {
         return Ok(());
     }
@@ -87,7 +88,6 @@ pub async fn check(
         return refused("CREATE on the dead-letter topic, which does not exist");
     }
     // A concurrent request may name the topic, so copying is checked also without one.
-    let is_on = |value: &str| value.eq_ignore_ascii_case("true");
     let copies = is_on(after(COPIES)) && !(topic.is_empty() && is_on(before(COPIES)));
     // Only a broker can ask for a group's state, and the one that has forwarded the request has done so.
     match copies && !context.is_forwarded && reads_forbidden_topic(broker, &image, access, name).await? {
