@@ -5,27 +5,28 @@
 //! it warms up quickly. The producers start when every member has its partitions, and a warm-up precedes the runs. The
 //! cell fails unless every record is acknowledged and every group receives as many records.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use ottla_e2e::{artifacts, process};
 use ottla_record::Codec;
 
 use crate::bench::Bench;
 use crate::cell::{BROKERS, Cell};
 use crate::cluster::Cluster;
+use crate::java_load::JavaLoad;
+use crate::repeat::settle_with;
 use crate::report::Target;
 use crate::subject::Implementation;
+use crate::warm_up::Jvms;
 use crate::{first_record, launch, sync};
 
 pub const VALUE_BYTES: usize = 1024;
-/// The time in which the JVMs compile the paths of this load.
-const WARM_UP_SECONDS: f64 = 10.0;
 const RUN_SECONDS: f64 = 10.0;
+/// The clients have fallen behind their schedule if they reach less than this share of its rate.
+const RATE_SHARE_MIN: f64 = 0.97;
 
 /// The topic and the clients of a cell.
 #[derive(Clone, Copy)]
@@ -103,16 +104,19 @@ impl Application {
 
     fn measure(self, bench: &Bench<'_>, cluster: &mut Cluster, of_fetches: Target) -> Result<()> {
         let topic = first_record::new_topic(cluster, self.partitions, self.topic_configs(bench))?;
-        let log = bench.home.join("java-clients.log");
-        let mut java = self.command(bench, cluster, &topic.name)?;
-        java.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
-        let mut child = process::spawn(java)?;
-        // The program ends by itself, because each of its waits has a timeout.
-        let lines = BufReader::new(child.stdout.take().context("the Java clients have no output")?).lines();
-        let samples: Result<Vec<_>> = lines.map(|line| Sample::take(&line?, cluster)).collect();
-        let status = child.wait()?;
-        ensure!(status.success(), "the Java clients ended with {status}: {}", fs::read_to_string(&log)?);
-        let run = cheapest_run(&samples?).context("no record was acknowledged during a run")?;
+        let mut clients = JavaLoad::start(self.command(bench, cluster, &topic.name)?, bench.home)?;
+        let brokers = Jvms { load_pid: Some(clients.pid()) };
+        // The first round warms up the clients.
+        let mut last = Sample::take(&clients.round()?, cluster)?;
+        let run = |_| {
+            let start = std::mem::replace(&mut last, Sample::take(&clients.round()?, cluster)?);
+            Run::between(&start, &last)
+        };
+        let runs = settle_with(bench, brokers, run, |run| run.cpu_us)?;
+        clients.finish()?;
+        let Some(run) = runs.iter().min_by(|a, b| a.cpu_us.total_cmp(&b.cpu_us)) else {
+            bail!("no run was made")
+        };
         let target = if self.is_synced {
             Target::None
         } else if bench.options.baseline.is_some() {
@@ -123,12 +127,12 @@ impl Application {
         bench.note("", "us/rec", target, run.cpu_us);
         bench.note("rate", "rec/s", Target::None, run.rate);
         bench.note("fetch responses", "per record", of_fetches, run.fetches);
-        bench.note("consumer p50", "ms", Target::None, run.median_ms);
+        let counts = run.rate >= RATE_SHARE_MIN * self.rate as f64 || bench.implementation.is_ottla();
+        bench.note("consumer p50", "ms", Target::None, if counts { run.median_ms } else { f64::NAN });
         cluster.delete(&topic)
     }
 
     fn command(self, bench: &Bench<'_>, cluster: &Cluster, topic: &str) -> Result<Command> {
-        let ms = |seconds| bench.options.seconds(seconds).as_millis().to_string();
         let properties = [
             ("bootstrap", cluster.nodes[0].address.to_string()),
             ("topic", topic.to_owned()),
@@ -139,9 +143,7 @@ impl Application {
             ("producers", self.producers.to_string()),
             ("groups", self.groups.to_string()),
             ("members", self.members.to_string()),
-            ("runs", bench.options.runs.max(1).to_string()),
-            ("warm.up.ms", ms(WARM_UP_SECONDS)),
-            ("run.ms", ms(RUN_SECONDS)),
+            ("run.ms", bench.options.seconds(RUN_SECONDS).as_millis().to_string()),
         ];
         let mut java = process::java(&class_path()?);
         java.args(properties.map(|(name, value)| format!("-Dload.{name}={value}"))).arg("ApplicationLoad");
@@ -191,18 +193,17 @@ struct Run {
     median_ms: f64,
 }
 
-/// Returns the run with the lowest CPU time per record.
-fn cheapest_run(samples: &[Sample]) -> Option<Run> {
-    let runs = samples.iter().zip(samples.iter().skip(1)).filter_map(|(start, end)| {
+impl Run {
+    fn between(start: &Sample, end: &Sample) -> Result<Self> {
         let records = (end.acknowledged - start.acknowledged) as f64;
-        (records > 0.0).then(|| Run {
+        ensure!(records > 0.0, "no record was acknowledged during a run");
+        Ok(Self {
             cpu_us: end.cpu.saturating_sub(start.cpu).as_secs_f64() * 1e6 / records,
             rate: records / (end.at - start.at).as_secs_f64(),
             fetches: (end.fetches - start.fetches) as f64 / records,
             median_ms: end.median_us as f64 / 1e3,
         })
-    });
-    runs.min_by(|a, b| a.cpu_us.total_cmp(&b.cpu_us))
+    }
 }
 
 #[cfg(test)]
@@ -210,21 +211,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cheapest_run_excludes_the_warm_up_and_runs_without_records() {
+    fn run_has_the_differences_between_its_samples_and_needs_records() {
         let (begun, second) = (Instant::now(), Duration::from_secs(1));
-        let samples = [(10, 900_000, 1), (20, 900_000, 1), (30, 1_000_000, 4), (40, 1_050_000, 6)].map(
-            |(at, acknowledged, cpu)| Sample {
+        let [first, idle, last] =
+            [(10, 900_000, 1), (20, 900_000, 1), (30, 1_000_000, 4)].map(|(at, acknowledged, cpu)| Sample {
                 at: begun + second * at,
                 acknowledged,
                 fetches: acknowledged / 4,
                 median_us: at.into(),
                 cpu: second * cpu,
-            },
-        );
-        assert_eq!(
-            cheapest_run(&samples),
-            Some(Run { cpu_us: 30.0, rate: 10_000.0, fetches: 0.25, median_ms: 0.03 })
-        );
-        assert_eq!(cheapest_run(&samples[..2]), None);
+            });
+        let expected = Run { cpu_us: 30.0, rate: 10_000.0, fetches: 0.25, median_ms: 0.03 };
+        assert_eq!(Run::between(&idle, &last).unwrap(), expected);
+        assert!(Run::between(&first, &idle).is_err());
     }
 }

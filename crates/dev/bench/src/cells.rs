@@ -1,7 +1,7 @@
 //! The list of cells, and the loop that measures them.
 //!
 //! Each subject runs through the whole list before the next one starts, except that two builds of Ottla alternate
-//! within each cell. Consecutive cells share warmed-up nodes. A cell that fails is reported, and the next one gets new
+//! within each cell. Consecutive cells share running nodes. A cell that fails is reported, and the next one gets new
 //! nodes.
 
 use std::cell::RefCell;
@@ -20,8 +20,8 @@ use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
 use crate::subject::StartFailure;
 use crate::{
     Options, application, client, cold_reader, compaction, counts, disk, failover, foreign, groups, latency,
-    many_partitions, metrics, mirror, scale, security, startup, sync, throughput, topic_changes,
-    transactions, warm_up, zookeeper,
+    many_partitions, metrics, mirror, scale, security, startup, steady, sync, throughput, topic_changes,
+    transactions, zookeeper,
 };
 
 /// The subjects of each pass through the cells. Apache Kafka is first, because its rates pace the others.
@@ -38,9 +38,7 @@ fn timed() -> Vec<Cell> {
         startup::cells(),
         // On one shared node. `memory` is the peak over the cells before it.
         throughput::single_node_cells(),
-        latency::cells(1),
-        sync::cells(),
-        vec![foreign::cell(), startup::memory_cell(), cold_reader::cell()],
+        vec![latency::cell(1), sync::cell(), foreign::cell(), startup::memory_cell(), cold_reader::cell()],
         vec![
             application::PLAIN.cell(),
             application::FAN_OUT.cell(),
@@ -51,6 +49,7 @@ fn timed() -> Vec<Cell> {
         client::cells(),
         scale::cells(),
         // On nodes with other configs.
+        steady::cells(),
         vec![compaction::cell(), topic_changes::cell()],
         crate::tiering::cells(),
         crate::scrub::cells(),
@@ -62,9 +61,7 @@ fn timed() -> Vec<Cell> {
         crate::iceberg::cells(),
         // On three nodes.
         throughput::replicated_cells(),
-        vec![application::REPLICATED_SYNCED.cell()],
-        latency::cells(3),
-        vec![application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
+        vec![latency::cell(3), application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
         vec![crate::remote_replication::cell()],
         zookeeper::cells(),
     ];
@@ -132,6 +129,7 @@ impl Runner<'_> {
             ottla: options.baseline.as_deref().filter(|_| implementation == Baseline).unwrap_or(self.ottla),
             options,
             report: RefCell::new(self.report),
+            compiler_share: 0.0.into(),
         };
         let ticks = Ticks::now()?;
         if let Err(error) = measure(cell, &bench, &mut self.shared) {
@@ -173,13 +171,7 @@ fn measure(cell: &Cell, bench: &Bench<'_>, shared: &mut HashMap<Implementation, 
     shared.retain(|_, cluster| cluster.nodes.len() == nodes);
     let mut cluster = match shared.remove(&bench.implementation) {
         Some(cluster) => cluster,
-        None => {
-            let mut cluster = Cluster::start(bench, nodes)?;
-            if bench.implementation != Limit {
-                warm_up::run(bench, &mut cluster)?;
-            }
-            cluster
-        }
+        None => Cluster::start(bench, nodes)?,
     };
     if let Err(error) = measure(bench, &mut cluster) {
         // The exit of a node explains the error better than a closed connection does.

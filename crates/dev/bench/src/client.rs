@@ -5,9 +5,10 @@
 //! client's names, and are set wherever defaults differ. Apache's performance tools are unsuitable for the Java client:
 //! they run once, in a JVM that is still compiling, choose no partitions and read no values.
 //!
-//! Each client runs in two processes of three rounds. A process reports the wall-clock time and its own CPU time (from
-//! /proc) for each round, so start-up is excluded and the JVM is warm. The processes take turns, and each client's best
-//! round is used. Resident memory is the peak of the whole process. librdkafka is called through the `rdkafka` crate.
+//! A process reports the wall-clock time and its own CPU time (from /proc) for each round, so start-up is excluded. The
+//! Java client runs in one process, whose first rounds warm up its JVM. The others take turns in two processes of three
+//! rounds. Each client's best round is used.
+//! Resident memory is the peak of the whole process. librdkafka is called through the `rdkafka` crate.
 
 mod load;
 mod workload;
@@ -26,7 +27,9 @@ use crate::Options;
 use crate::bench::Bench;
 use crate::cell::Cell;
 use crate::cluster::Cluster;
-use crate::report::Target;
+use crate::java_load::JavaLoad;
+use crate::repeat::settle;
+use crate::report::{Target, Value};
 use crate::subject::{Implementation, Subject};
 
 const ROUNDS: usize = 3;
@@ -61,11 +64,8 @@ impl Case {
     fn all() -> Vec<Self> {
         let mut cells = Vec::new();
         for mode in [Mode::Produce, Mode::Consume] {
-            for record_bytes in [100, 1024] {
-                for codec in ["none", "lz4"] {
-                    cells.extend([1, 6].map(|partitions| Self { mode, record_bytes, codec, partitions }));
-                }
-            }
+            let case = |(record_bytes, codec)| Self { mode, record_bytes, codec, partitions: 6 };
+            cells.extend([(100, "lz4"), (1024, "none")].map(case));
         }
         cells.push(Self { mode: Mode::Latency, record_bytes: 100, codec: "none", partitions: 1 });
         cells
@@ -115,9 +115,9 @@ impl Case {
 
 pub fn cells() -> Vec<Cell> {
     let cell = |case: Case| {
-        Cell::shared(&case.name(), &[Implementation::Ottla], 1, move |bench, cluster| {
-            measure(case, bench, cluster)
-        })
+        let measure = move |bench: &Bench<'_>, cluster: &mut Cluster| measure(case, bench, cluster);
+        // The Java producer's warm-up writes to one topic.
+        Cell { disk_mib: 12 << 10, ..Cell::shared(&case.name(), &[Implementation::Ottla], 1, measure) }
     };
     Case::all().into_iter().map(cell).collect()
 }
@@ -132,26 +132,35 @@ fn measure(cell: Case, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
             let topic = cluster.create(cell.partitions, &[])?;
             let fill = Case { mode: Mode::Produce, ..cell };
             // Twice what a round reads: at the end of the log the last fetch of a round would wait, and delay the next.
-            programs.run(Client::Ottla, fill, &cluster.nodes[0], &topic.name, cell.records(options), 2)?;
+            let command = programs.command(
+                Client::Ottla,
+                fill,
+                &cluster.nodes[0],
+                &topic.name,
+                cell.records(options),
+            )?;
+            run_native(command, Client::Ottla, fill, 2)?;
             Some(topic)
         }
         _ => None,
     };
-    for _ in 0..options.runs.max(1) {
-        for client in Client::ALL {
-            let own = match filled {
-                Some(_) => None,
-                None => Some(cluster.create(cell.partitions, &[])?),
-            };
-            let topic = own.as_ref().or(filled.as_ref()).context("a topic")?;
-            let rounds = if cell.mode == Mode::Latency { 1 } else { ROUNDS };
-            let outcome =
-                programs.run(client, cell, &cluster.nodes[0], &topic.name, cell.records(options), rounds)?;
-            eprintln!("  {name} {client:?}: {}", outcome.summary());
-            best[client as usize].take_best(outcome);
-            if let Some(topic) = own {
-                cluster.delete(&topic)?;
-            }
+    let turns = [Client::Ottla, Client::Librdkafka].repeat(options.runs.max(1));
+    for client in turns.into_iter().chain([Client::Java]) {
+        let own = match filled {
+            Some(_) => None,
+            None => Some(cluster.create(cell.partitions, &[])?),
+        };
+        let topic = own.as_ref().or(filled.as_ref()).context("a topic")?;
+        let command =
+            programs.command(client, cell, &cluster.nodes[0], &topic.name, cell.records(options))?;
+        let outcome = match client {
+            Client::Java => run_java(bench, command, cell)?,
+            _ => run_native(command, client, cell, if cell.mode == Mode::Latency { 1 } else { ROUNDS })?,
+        };
+        eprintln!("  {name} {client:?}: {}", outcome.summary());
+        best[client as usize].take_best(outcome);
+        if let Some(topic) = own {
+            cluster.delete(&topic)?;
         }
     }
     if let Some(topic) = filled {
@@ -159,8 +168,10 @@ fn measure(cell: Case, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     }
     let records = cell.records(options) as f64;
     let note = |figure: &str, unit, target, of: &dyn Fn(&Outcome) -> f64| {
-        for (column, outcome) in Client::COLUMNS.into_iter().zip(&best) {
-            bench.report.borrow_mut().note_in(column, &bench.name(figure), unit, target, of(outcome));
+        for ((column, client), outcome) in Client::COLUMNS.into_iter().zip(Client::ALL).zip(&best) {
+            let compiler_share = if client == Client::Java { bench.compiler_share.get() } else { 0.0 };
+            let value = Value { compiler_share, ..of(outcome).into() };
+            bench.report.borrow_mut().note(column, &bench.name(figure), unit, target, value);
         }
     };
     match cell.mode {
@@ -215,7 +226,7 @@ impl Outcome {
             }
             outcome.take_best(said);
         }
-        (outcome.peak_mib > 0.0).then_some(outcome)
+        Some(outcome)
     }
 
     fn summary(&self) -> String {
@@ -261,15 +272,15 @@ impl Programs {
         Ok(Self { librdkafka: target.join("release/ottla-bench-librdkafka"), java_classes, jars })
     }
 
-    fn run(
+    /// Returns a client's command, up to the size of its records.
+    fn command(
         &self,
         client: Client,
         cell: Case,
         node: &Subject,
         topic: &str,
         records: usize,
-        rounds: usize,
-    ) -> Result<Outcome> {
+    ) -> Result<Command> {
         let mut command = match client {
             Client::Ottla => {
                 let mut ottla = process::bound(&std::env::current_exe()?.display().to_string());
@@ -287,14 +298,33 @@ impl Programs {
             }
         };
         command.args([cell.mode.name(), &node.address.to_string(), topic, &cell.partitions.to_string()]);
-        command.args([records, cell.record_bytes, rounds].map(|number| number.to_string()));
-        command.args(cell.settings(client));
-        let output = process::output(command, Duration::from_secs(180))?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{client:?} ended with {}: {text}{errors}", output.status);
-        Outcome::parse(&text).with_context(|| format!("parse the output of {client:?}: {text}{errors}"))
+        command.args([records, cell.record_bytes].map(|number| number.to_string()));
+        Ok(command)
     }
+}
+
+fn run_native(mut command: Command, client: Client, cell: Case, rounds: usize) -> Result<Outcome> {
+    command.arg(rounds.to_string()).args(cell.settings(client));
+    let output = process::output(command, Duration::from_secs(180))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{client:?} ended with {}: {text}{errors}", output.status);
+    let outcome = Outcome::parse(&text).filter(|outcome| outcome.peak_mib > 0.0);
+    outcome.with_context(|| format!("parse the output of {client:?}: {text}{errors}"))
+}
+
+fn run_java(bench: &Bench<'_>, mut command: Command, cell: Case) -> Result<Outcome> {
+    command.args(cell.settings(Client::Java));
+    let parse =
+        |text: String| Outcome::parse(&text).with_context(|| format!("parse the Java client's {text:?}"));
+    let mut java = JavaLoad::start(command, bench.home)?;
+    // The JVM is running after the first round.
+    java.round()?;
+    let cost = |round: &Outcome| if cell.mode == Mode::Latency { round.latencies[1] } else { round.cpu };
+    let rounds = settle(bench, |_| parse(java.round()?), cost)?;
+    let mut best = parse(java.finish()?.join("\n"))?;
+    rounds.into_iter().for_each(|round| best.take_best(round));
+    Ok(best)
 }
 
 fn built(mut compiler: Command) -> Result<()> {

@@ -54,16 +54,17 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
         Ok(most(&passes, Run::mib_per_second))
     };
     evict()?;
+    let p99_ms = |run: Run| if bench.counts_latency(&run) { run.p99_ms() } else { f64::INFINITY };
     let run = |_| {
         let (alone, is_done) = (live.append(shared, &live_topic)?, AtomicBool::new(false));
         thread::scope(|scope| {
             let reader = scope.spawn(|| read(&is_done));
             let beside = live.append(shared, &live_topic);
             is_done.store(true, Ordering::Relaxed);
-            Ok((alone.p99_ms(), beside?.p99_ms(), joined(reader)?))
+            Ok((p99_ms(alone), p99_ms(beside?), joined(reader)?))
         })
     };
-    let runs = settle(options, run, |run| run.1)?;
+    let runs = settle(bench, run, |run| run.1)?;
     let (alone, beside) = (least(&runs, |run| run.0), least(&runs, |run| run.1));
     bench.note("produce p99", "ms", Target::None, beside);
     bench.note("produce p99 alone", "ms", Target::None, alone);

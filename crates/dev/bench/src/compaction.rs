@@ -39,7 +39,7 @@ fn measure(bench: &Bench<'_>) -> Result<()> {
     let batch = |n| payload::build_with_keys(n * BATCH_RECORDS as u64, BATCH_RECORDS);
     let batches: Vec<Bytes> = (0..count).map(batch).collect();
     let bytes = COPIES * batches.iter().map(Bytes::len).sum::<usize>();
-    let runs = settle(bench.options, |_| compact(&mut cluster, &batches, bytes), |run| run.0.as_secs_f64())?;
+    let runs = settle(bench, |_| compact(&mut cluster, &batches, bytes), |run| run.0.as_secs_f64())?;
     let mib = bytes as f64 / f64::from(1 << 20);
     bench.note("cpu", "s/GiB", Target::None, least(&runs, |run| run.0.as_secs_f64()) * 1024.0 / mib);
     bench.note("rate", "MiB/s", Target::None, mib / least(&runs, |run| run.1.as_secs_f64()));

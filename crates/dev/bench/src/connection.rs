@@ -30,6 +30,10 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// Apache Kafka writes at most 10,000 metadata records per request, so a larger topic is created in two steps.
 const CREATED_PARTITIONS_MAX: i32 = 5000;
 
+/// The timestamps with which ListOffsets returns the start and the end of a log.
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+
 /// How long a request with a retriable error is repeated.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before a retry, which the Java producer also makes after CONCURRENT_TRANSACTIONS.
@@ -112,6 +116,14 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
         }],
         ..FetchRequest::default()
     }
+}
+
+pub fn list_offsets_request(topic: &Topic, partitions: &[i32], timestamp: i64) -> ListOffsetsRequest {
+    let partition =
+        |&partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+    let partitions = partitions.iter().map(partition).collect();
+    let topics = vec![ListOffsetsTopic { name: topic.name.as_str().into(), partitions }];
+    ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }
 }
 
 pub fn is_retriable(error_code: i16) -> bool {
@@ -255,23 +267,21 @@ impl Connection {
 
     /// Waits until the node has become leader of these partitions.
     pub fn await_led(&mut self, topic: &Topic, partitions: &[i32], timeout: Duration) -> Result<()> {
-        let partition = |&partition_index: &i32| ListOffsetsPartition {
-            partition_index,
-            timestamp: -2,
-            ..ListOffsetsPartition::default()
-        };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: topic.name.as_str().into(),
-                partitions: partitions.iter().map(partition).collect(),
-            }],
-            ..ListOffsetsRequest::default()
-        };
+        let request = list_offsets_request(topic, partitions, EARLIEST);
         wait::until(&format!("{} has leaders", topic.name), timeout, || {
             let response = self.call_up_to(&request, 7)?;
             Ok(response.topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0))
         })
+    }
+
+    /// Returns the offset for `timestamp` in each of these partitions, which are in ascending order.
+    pub fn offsets(&mut self, topic: &Topic, partitions: &[i32], timestamp: i64) -> Result<Vec<i64>> {
+        let response = self.call_up_to(&list_offsets_request(topic, partitions, timestamp), 7)?;
+        let mut found: Vec<_> = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
+        found.sort_by_key(|partition| partition.partition_index);
+        let failed = found.iter().find(|partition| partition.error_code != 0);
+        ensure!(failed.is_none() && found.len() == partitions.len(), "ListOffsets: {failed:?}");
+        Ok(found.iter().map(|partition| partition.offset).collect())
     }
 
     /// Returns a topic's partitions as the node knows them, or none if it does not know the topic.

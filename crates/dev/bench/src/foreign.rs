@@ -23,7 +23,7 @@ pub fn cell() -> Cell {
 }
 
 fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
-    let runs = settle(bench.options, |_| run(cluster, bench.options.amount(4_000_000)), |run| run.cpu_us)?;
+    let runs = settle(bench, |_| run(cluster, bench.options.amount(4_000_000)), |run| run.cpu_us)?;
     bench.note_as("producer-perf-test cpu per record", "us", Target::None, least(&runs, |run| run.cpu_us));
     bench.note_as("producer-perf-test rate", "MB/s", Target::None, most(&runs, |run| run.mb_per_second));
     bench.note_as("producer-perf-test latency", "ms avg", Target::None, least(&runs, |run| run.average_ms));

@@ -48,7 +48,7 @@ fn start(bench: &Bench<'_>, ports: [SocketAddr; 2]) -> Result<Cluster> {
 fn share_group(bench: &Bench<'_>) -> Result<()> {
     let (options, mut cluster) = (bench.options, start(bench, free_ports()?)?);
     let queue = share::Queue::fill(&mut cluster, options)?;
-    let runs = settle(options, |n| queue.consume(&cluster.nodes[0], n, options), |run| run.cpu_us)?;
+    let runs = settle(bench, |n| queue.consume(&cluster.nodes[0], n, options), |run| run.cpu_us)?;
     let wall_us = least(&runs, |run| run.wall_us);
     bench.note("cpu", "us/rec", Target::OfKafka(0.25), least(&runs, |run| run.cpu_us));
     bench.note("time", "us/rec", Target::OfKafka(0.5), wall_us);
@@ -69,7 +69,7 @@ fn key_order_rate(bench: &Bench<'_>) -> Result<()> {
             produced: options.amount(20_000),
             consumed: options.amount(consumed),
         };
-        settle(options, |_| load.run(&mut cluster), |run| 1.0 / run.records_per_second)
+        settle(bench, |_| load.run(&mut cluster), |run| 1.0 / run.records_per_second)
     };
     let (one, many) = (measure(1, 500)?, measure(32, 20_000)?);
     let [one_rate, many_rate] = [&one, &many].map(|runs| most(runs, |run| run.records_per_second));
@@ -94,7 +94,7 @@ fn key_order_cpu(bench: &Bench<'_>) -> Result<()> {
             produced: records,
             consumed: records,
         };
-        let runs = settle(options, |_| load.run(&mut cluster), |run| run.cpu_us_per_record)?;
+        let runs = settle(bench, |_| load.run(&mut cluster), |run| run.cpu_us_per_record)?;
         anyhow::Ok(least(&runs, |run| run.cpu_us_per_record))
     };
     let (small, large) = (measure(150)?, measure(10_000)?);
@@ -110,7 +110,7 @@ fn consumer_group(bench: &Bench<'_>) -> Result<()> {
     let topics = offline_topics::create(ports, TOPICS, options.amount(PARTITIONS_PER_TOPIC) as i32)?;
     let measure =
         |n| consumer::measure(&cluster.nodes[0], &format!("run-{n}"), &topics, options.amount(MEMBERS));
-    let runs = settle(options, measure, |run| run.start.cpu_ms + run.join.cpu_ms)?;
+    let runs = settle(bench, measure, |run| run.start.cpu_ms + run.join.cpu_ms)?;
     bench.note("start cpu", "ms", Target::OfKafka(0.25), least(&runs, |run| run.start.cpu_ms));
     bench.note("start heartbeats", "", Target::None, least(&runs, |run| run.start.heartbeats));
     bench.note("join cpu", "ms", Target::OfKafka(0.25), least(&runs, |run| run.join.cpu_ms));

@@ -25,7 +25,8 @@ use crate::cluster::Cluster;
 use crate::report::Target;
 use crate::schemas::{FIELD_PAIRS, avro_schema};
 use crate::subject::{Implementation, Subject, free_ports};
-use crate::{launch, payload, wait};
+use crate::warm_up::Jvms;
+use crate::{launch, payload, repeat, wait};
 
 const TEXT_BYTES: usize = 120;
 const BATCH_RECORDS: usize = 64;
@@ -36,7 +37,8 @@ const COMMIT_INTERVAL_MS: u32 = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn cells() -> Vec<Cell> {
-    vec![Cell::alone("iceberg-avro-1k", &[Implementation::Kafka, Implementation::Ottla], measure)]
+    let subjects = [Implementation::Kafka, Implementation::Ottla];
+    vec![Cell { disk_mib: 8 << 10, ..Cell::alone("iceberg-avro-1k", &subjects, measure) }]
 }
 
 fn measure(bench: &Bench<'_>) -> Result<()> {
@@ -70,9 +72,10 @@ fn measure(bench: &Bench<'_>) -> Result<()> {
         })?;
         Ok(bytes as f64 / f64::from(1 << 20) / (writer.cpu()? - before).as_secs_f64())
     };
-    // The first round warms the writer up.
+    // The first round creates the table.
     round()?;
-    bench.note("rate per core", "MiB/s", Target::AtLeast(50.0), round()?);
+    Jvms::ALL.warm_up(bench.options, &mut round)?;
+    bench.note("rate per core", "MiB/s", Target::AtLeast(50.0), repeat::once(bench, round)?);
     bench.note("peak memory", "MiB", Target::None, writer.memory_mib("VmHWM")?);
     Ok(())
 }

@@ -19,6 +19,8 @@ use crate::percentiles::Percentiles;
 
 /// Linux may delay a wake-up by this time, or by a small share of a long timeout.
 const TIMER_SLACK: Duration = Duration::from_micros(50);
+/// A paced run has fallen behind if most requests of its second half wait for longer than this.
+const BEHIND: Duration = Duration::from_millis(50);
 
 /// The stream of a load thread.
 pub trait Socket: Read + Write + Send {
@@ -71,7 +73,7 @@ pub enum Responses {
 }
 
 /// The result of running scripts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Run {
     pub begun: Instant,
     /// The nodes' CPU time.
@@ -81,6 +83,10 @@ pub struct Run {
     pub requests: usize,
     /// The time from sending a request, or from its intended send time, until its response.
     pub latency: Percentiles,
+    /// The longest latency in ms among the requests that were due in each second. Empty without a pace.
+    pub timeline: Vec<f64>,
+    /// Whether the nodes kept up with the pace. A single stall does not count as falling behind.
+    pub is_on_schedule: bool,
 }
 
 impl Run {
@@ -107,6 +113,7 @@ impl Run {
 
 /// Runs the scripts concurrently. `cpu` returns the nodes' CPU time so far.
 pub fn run(mut scripts: Vec<Script>, bytes_each: usize, cpu: impl Fn() -> Result<Duration>) -> Result<Run> {
+    let paces: Vec<_> = scripts.iter().map(|script| script.pace).collect();
     let (start, end) = (&OnceLock::new(), &Barrier::new(scripts.len()));
     thread::scope(|scope| {
         let spawn = |script| {
@@ -120,18 +127,41 @@ pub fn run(mut scripts: Vec<Script>, bytes_each: usize, cpu: impl Fn() -> Result
         let threads: Vec<_> = scripts.iter_mut().map(spawn).collect();
         let before = cpu();
         let begun = *start.get_or_init(Instant::now);
-        let latencies = threads.into_iter().map(joined).collect::<Result<Vec<_>>>()?.concat();
-        let (wall, requests) = (begun.elapsed(), latencies.len());
-        let cpu = cpu()?.saturating_sub(before?);
+        let latencies = threads.into_iter().map(joined).collect::<Result<Vec<_>>>()?;
+        let (wall, cpu) = (begun.elapsed(), cpu()?.saturating_sub(before?));
+        let paced: Vec<_> =
+            paces.iter().zip(&latencies).filter_map(|(pace, it)| Some(((*pace)?, &it[..]))).collect();
+        let requests = latencies.iter().map(Vec::len).sum();
         Ok(Run {
             begun,
             cpu,
             wall,
             bytes: requests * bytes_each,
             requests,
-            latency: Percentiles::of(latencies),
+            latency: Percentiles::of(latencies.concat()),
+            timeline: timeline(&paced),
+            is_on_schedule: is_on_schedule(&paced),
         })
     })
+}
+
+/// Returns [`Run::timeline`], from the pace and the latencies of each connection.
+fn timeline(connections: &[(Pace, &[Duration])]) -> Vec<f64> {
+    let mut longest_ms: Vec<f64> = Vec::new();
+    for (pace, latencies) in connections {
+        for (request, latency) in latencies.iter().enumerate() {
+            let second = (pace.due(request) - pace.delay).as_secs() as usize;
+            longest_ms.resize(longest_ms.len().max(second + 1), 0.0);
+            longest_ms[second] = longest_ms[second].max(latency.as_micros() as f64 / 1e3);
+        }
+    }
+    longest_ms
+}
+
+fn is_on_schedule(connections: &[(Pace, &[Duration])]) -> bool {
+    let second_halves = connections.iter().flat_map(|(_, latencies)| &latencies[latencies.len() / 2..]);
+    let late = second_halves.clone().filter(|latency| **latency > BEHIND).count();
+    2 * late <= second_halves.count()
 }
 
 /// Waits for a load thread, and returns its result.
@@ -284,6 +314,16 @@ mod tests {
         fn is_readable(&mut self, _: Duration) -> Result<bool> {
             Ok(self.unread > 0)
         }
+    }
+
+    #[test]
+    fn growing_queue_is_behind_the_schedule_but_a_stall_is_not() {
+        let pace = Pace { delay: Duration::from_millis(20), interval: Duration::from_millis(500) };
+        let stall = [1, 1, 1, 1, 900, 400, 1, 2].map(Duration::from_millis);
+        let queue = [1, 20, 40, 60, 80, 100, 120, 140].map(Duration::from_millis);
+        assert!(is_on_schedule(&[(pace, &stall)]));
+        assert!(!is_on_schedule(&[(pace, &queue)]));
+        assert_eq!(timeline(&[(pace, &stall), (pace, &queue)]), [20.0, 60.0, 900.0, 140.0]);
     }
 
     #[test]

@@ -12,52 +12,52 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::relay::Relay;
 use ottla_e2e::{artifacts, process};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_record::Codec;
 
 use crate::bench::Bench;
 use crate::cell::{Cell, KAFKA_AND_OTTLA};
 use crate::cluster::Cluster;
-use crate::connection::{Connection, Topic};
+use crate::connection::{Connection, LATEST, Topic, list_offsets_request};
 use crate::load::Run;
 use crate::payload::Size;
 use crate::produce::Load;
-use crate::repeat::{least, settle};
+use crate::repeat::{least, once, settle};
 use crate::report::Target;
 use crate::subject::{Subject, free_ports};
+use crate::warm_up::Jvms;
 use crate::{launch, wait};
 
 const PARTITIONS: i32 = 10;
 const DESTINATION_ID: &str = "destinationClusterAAAA";
-/// The first run warms the nodes up.
-const RUNS: usize = 3;
+/// A partition keeps more than one run writes to it, so that a long warm-up does not fill the disk.
+const RETENTION: &str =
+    "log.segment.bytes=67108864\nlog.retention.bytes=134217728\nlog.retention.check.interval.ms=1000\n";
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(600);
 const GIB: f64 = (1u64 << 30) as f64;
 
 pub fn cells() -> Vec<Cell> {
-    vec![
-        Cell { disk_mib: 5 << 10, ..Cell::alone("mirror-16k-10p", KAFKA_AND_OTTLA, cost) },
-        Cell::alone("mirror-16k-10p-50ms", KAFKA_AND_OTTLA, rate),
-    ]
+    let cell = |name, measure| Cell { disk_mib: 6 << 10, ..Cell::alone(name, KAFKA_AND_OTTLA, measure) };
+    vec![cell("mirror-16k-10p", cost as fn(&Bench<'_>) -> Result<()>), cell("mirror-16k-10p-50ms", rate)]
 }
 
 /// Measures the copy while the source is being written, and the same load produced to the destination.
 fn cost(bench: &Bench<'_>) -> Result<()> {
     let load = Load::new(Size::Usual, PARTITIONS, Codec::None, bench.options);
-    let (mut source, mut destination) = (Cluster::start(bench, 1)?, start_destination(bench)?);
-    let produced =
-        least(&settle(bench.options, |_| load.run(&mut destination), Run::cpu_per_gib)?, Run::cpu_per_gib);
+    let mut destination = start_destination(bench)?;
+    let produced = least(&settle(bench, |_| load.run(&mut destination), Run::cpu_per_gib)?, Run::cpu_per_gib);
+    let mut source = Cluster::of(vec![launch::single(bench, RETENTION)?])?;
     let topic = source.create(PARTITIONS, &[])?;
     let mut copier = Copier::start(bench, &source, &destination, &topic)?;
-    let mut costs = Vec::new();
-    for _ in 0..RUNS {
+    let mut copy = |_| {
         let before = copier.cpu(&destination)?;
         let run = load.append(&source, &topic)?;
         copier.wait(&source, &destination, &topic)?;
-        costs.push(copier.cpu(&destination)?.saturating_sub(before).as_secs_f64() * GIB / run.bytes as f64);
-    }
-    let copied = least(&costs[1..], |cost| *cost);
+        Ok(copier.cpu(&destination)?.saturating_sub(before).as_secs_f64() * GIB / run.bytes as f64)
+    };
+    // The first run also creates the copy.
+    copy(0)?;
+    let copied = least(&settle(bench, copy, |cost| *cost)?, |cost| *cost);
     bench.note("", "s/GiB", Target::OfKafka(0.2), copied);
     bench.note("by producing", "ratio", Target::Value(1.3), copied / produced);
     Ok(())
@@ -67,20 +67,28 @@ fn cost(bench: &Bench<'_>) -> Result<()> {
 fn rate(bench: &Bench<'_>) -> Result<()> {
     let [address, controller] = free_ports()?;
     let relay = Relay::start(address, ROUND_TRIP)?;
-    let advertised =
-        format!("advertised.listeners=PLAINTEXT://{},CONTROLLER://{controller}\n", relay.address());
+    let advertised = format!(
+        "advertised.listeners=PLAINTEXT://{},CONTROLLER://{controller}\n{RETENTION}",
+        relay.address()
+    );
     let mut source = Cluster::of(vec![launch::single_on(bench, [address, controller], &advertised, &[])?])?;
     let destination = start_destination(bench)?;
-    let (run, topic) = Load::new(Size::Usual, PARTITIONS, Codec::None, bench.options).fill(&mut source)?;
+    let load = Load::new(Size::Usual, PARTITIONS, Codec::None, bench.options);
+    let (run, topic) = load.fill(&mut source)?;
     let mut copier = Copier::start(bench, &source, &destination, &topic)?;
-    let (duration, share) = copier.wait(&source, &destination, &topic)?;
+    // Each run leaves a backlog for the next one.
+    Jvms::ALL.warm_up(bench.options, || {
+        copier.wait(&source, &destination, &topic)?;
+        load.append(&source, &topic)
+    })?;
+    let (duration, share) = once(bench, || copier.wait(&source, &destination, &topic))?;
     let mib = share * run.bytes as f64 / f64::from(1 << 20);
     bench.note("rate", "MiB/s", Target::AtLeast(100.0), mib / duration.as_secs_f64());
     Ok(())
 }
 
 fn start_destination(bench: &Bench<'_>) -> Result<Cluster> {
-    Cluster::of(vec![launch::single_on(bench, free_ports()?, "", &["-t", DESTINATION_ID])?])
+    Cluster::of(vec![launch::single_on(bench, free_ports()?, RETENTION, &["-t", DESTINATION_ID])?])
 }
 
 /// The process of MirrorMaker. Ottla needs none.
@@ -152,11 +160,7 @@ impl Copier {
 
 /// Returns the sum of a topic's end offsets. A partition that does not exist yet counts as empty.
 fn records(connection: &mut Connection, topic: &Topic) -> Result<i64> {
-    let latest =
-        |partition_index| ListOffsetsPartition { partition_index, timestamp: -1, ..Default::default() };
-    let partitions = (0..topic.partitions).map(latest).collect();
-    let topics = vec![ListOffsetsTopic { name: topic.name.as_str().into(), partitions }];
-    let response =
-        connection.call_up_to(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 7)?;
+    let partitions: Vec<i32> = (0..topic.partitions).collect();
+    let response = connection.call_up_to(&list_offsets_request(topic, &partitions, LATEST), 7)?;
     Ok(response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.offset.max(0)).sum())
 }

@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use crate::subject::Implementation;
 
 /// The cells of `--headline`.
-const HEADLINE: [&str; 13] = [
+const HEADLINE: [&str; 14] = [
     "startup",
     "produce-960k-1p-none",
     "produce-16k-100p-none",
@@ -18,6 +18,7 @@ const HEADLINE: [&str; 13] = [
     "fetch-16k-100p-none",
     "produce-800k-10p-12gib",
     "latency",
+    "steady-10p",
     "java-100p",
     "java-24p-lz4",
     "rf3-produce-16k-100p-none",
@@ -29,13 +30,13 @@ const HEADLINE: [&str; 13] = [
 #[derive(Parser, Clone, Debug)]
 #[command(name = "cargo xtask bench")]
 pub struct Options {
-    /// Measure only the cells whose name contains one of these, such as `produce-16k-1p`; repeat or separate by commas
+    /// Measure only the cells whose name contains one of these, such as `produce-16k`; repeat or separate by commas
     #[arg(long, value_delimiter = ',')]
     pub only: Vec<String>,
     /// Skip the cells whose name contains one of these
     #[arg(long, value_delimiter = ',')]
     pub skip: Vec<String>,
-    /// Measure only the main cells, which takes about a quarter of an hour
+    /// Measure only the main cells, which takes about half an hour
     #[arg(long)]
     pub headline: bool,
     /// Count instructions, cache misses, system calls and allocations per record with valgrind, for the java-* cells

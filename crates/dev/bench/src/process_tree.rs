@@ -40,11 +40,9 @@ impl ProcessTree {
     /// Returns the CPU time that is used while `work` runs. Unlike [`Self::cpu`], this is not rounded to clock ticks,
     /// but it omits threads that exit in the meantime.
     pub fn cpu_during(self, work: impl FnOnce() -> Result<()>) -> Result<Duration> {
-        let before = self.thread_cpu_ns()?;
+        let before = self.threads()?;
         work()?;
-        let used =
-            |(thread, ns): (OsString, u64)| ns.saturating_sub(before.get(&thread).copied().unwrap_or(0));
-        Ok(Duration::from_nanos(self.thread_cpu_ns()?.into_iter().map(used).sum()))
+        Ok(Duration::from_nanos(self.threads()?.since(&before).cpu_ns()))
     }
 
     /// Returns the sum of a field of /proc/PID/status in MiB, such as `VmRSS` or `VmHWM`.
@@ -67,16 +65,10 @@ impl ProcessTree {
         sum.with_context(|| format!("/proc/{}/{file} has no {field}", self.root))
     }
 
-    /// Returns the CPU time of each thread so far, by thread id.
-    fn thread_cpu_ns(self) -> Result<HashMap<OsString, u64>> {
-        let mut threads = HashMap::new();
+    fn threads(self) -> Result<Threads> {
+        let mut threads = Threads::default();
         for pid in self.pids()? {
-            // A process or a thread may exit after it was listed.
-            for entry in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-                let Ok(text) = fs::read_to_string(entry.path().join("schedstat")) else { continue };
-                let ns = text.split_whitespace().next().context("parse schedstat")?.parse()?;
-                threads.insert(entry.file_name(), ns);
-            }
+            threads.extend(Threads::of(pid)?);
         }
         ensure!(!threads.is_empty(), "this kernel has no /proc/PID/task/TID/schedstat");
         Ok(threads)
@@ -103,5 +95,48 @@ impl Process {
         let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
         let ticks = fields.get(11..15)?.iter().map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()?;
         Some(Self { pid, parent: fields[1].parse().ok()?, ticks })
+    }
+}
+
+/// The name and the CPU time in nanoseconds of threads, by their ids.
+#[derive(Default)]
+pub struct Threads(HashMap<OsString, (String, u64)>);
+
+impl Threads {
+    /// Reads the threads of one process.
+    pub fn of(pid: u32) -> Result<Self> {
+        let mut threads = HashMap::new();
+        // A process or a thread may exit after it was listed.
+        for entry in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
+            let read = |file| fs::read_to_string(entry.path().join(file)).ok();
+            let Some((name, times)) = read("comm").zip(read("schedstat")) else { continue };
+            let ns = times.split_whitespace().next().context("parse schedstat")?.parse()?;
+            threads.insert(entry.file_name(), (name.trim_end().to_owned(), ns));
+        }
+        Ok(Self(threads))
+    }
+
+    pub fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Subtracts the CPU time that each thread had in `earlier`.
+    pub fn since(mut self, earlier: &Self) -> Self {
+        for (id, (_, ns)) in &mut self.0 {
+            *ns = ns.saturating_sub(earlier.0.get(id).map_or(0, |(_, ns)| *ns));
+        }
+        self
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.values().map(|(name, ns)| (name.as_str(), *ns))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn cpu_ns(&self) -> u64 {
+        self.iter().map(|(_, ns)| ns).sum()
     }
 }

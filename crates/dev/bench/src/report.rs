@@ -2,16 +2,18 @@
 
 mod chart;
 mod figure;
+mod svg;
 mod tables;
+mod timeline;
 
 use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
+use serde_json::Value as Json;
 
 use self::figure::Figure;
-pub use self::figure::{PACED_P99, Target};
+pub use self::figure::{PACED_P99, Target, Value};
 use crate::Options;
 use crate::subject::Implementation;
 
@@ -56,28 +58,17 @@ impl Report {
         cell.clone_into(&mut self.cell);
     }
 
-    /// Notes a subject's value of a figure. A value that is not finite counts as not measured. Of the values of
-    /// several rounds, the best one is kept.
-    pub fn note(
-        &mut self,
-        implementation: Implementation,
-        name: &str,
-        unit: &str,
-        target: Target,
-        value: f64,
-    ) {
-        self.note_in(implementation.name(), name, unit, target, value);
-    }
-
-    /// Notes a value in one of [`figure::COLUMNS`].
-    pub fn note_in(&mut self, column: &'static str, name: &str, unit: &str, target: Target, value: f64) {
+    /// Notes the value of a figure in one of [`figure::COLUMNS`]. A value that is not finite counts as not measured. Of
+    /// the values of several rounds, the best one is kept.
+    pub fn note(&mut self, column: &'static str, name: &str, unit: &str, target: Target, value: Value) {
         let index = self.figures.iter().position(|figure| figure.name == name).unwrap_or_else(|| {
             let (cell, name, unit) = (self.cell.clone(), name.to_owned(), unit.to_owned());
             self.figures.push(Figure { cell, name, unit, target, values: Default::default() });
             self.figures.len() - 1
         });
-        if value.is_finite() {
-            eprintln!("  {column:8} {name}: {value:.3} {unit}");
+        if value.number.is_finite() {
+            let mark = if value.is_cold() { figure::COLD_MARK } else { "" };
+            eprintln!("  {column:8} {name}: {:.3}{mark} {unit}", value.number);
             self.figures[index].keep_best(column, value);
         }
     }
@@ -100,7 +91,7 @@ impl Report {
                 continue;
             };
             for (column, value) in &earlier.values {
-                figure.values.entry(column).or_insert(*value);
+                figure.values.entry(column).or_insert_with(|| value.clone());
             }
         }
         figures
@@ -150,12 +141,12 @@ pub fn check_outputs(options: &Options) -> Result<()> {
 }
 
 fn to_json(figures: &[Figure]) -> String {
-    format!("{:#}\n", Value::from_iter(figures.iter().map(Figure::to_json)))
+    format!("{:#}\n", Json::from_iter(figures.iter().map(Figure::to_json)))
 }
 
 fn read(file: &Path) -> Result<Vec<Figure>> {
     let parse = || -> Result<_> {
-        let rows: Vec<Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
+        let rows: Vec<Json> = serde_json::from_str(&fs::read_to_string(file)?)?;
         rows.iter().map(Figure::from_json).collect()
     };
     parse().with_context(|| format!("read the figures in {}", file.display()))
@@ -175,7 +166,13 @@ mod tests {
         let mut note = |cell: &str, figure: &str, target, values: &[(Implementation, f64)]| {
             report.begin_cell(cell);
             for (implementation, value) in values {
-                report.note(*implementation, format!("{cell} {figure}").trim(), "s/GiB", target, *value);
+                report.note(
+                    implementation.name(),
+                    format!("{cell} {figure}").trim(),
+                    "s/GiB",
+                    target,
+                    (*value).into(),
+                );
             }
         };
         note("produce-a", "", Target::OfLimit(1.2), &[(Kafka, 8.0), (Ottla, 1.1), (Limit, 1.0)]);
@@ -202,8 +199,8 @@ mod tests {
     fn each_build_keeps_its_lowest_cost_and_highest_rate_over_the_rounds() {
         let mut report = Report::default();
         for (build, value) in [(Ottla, 2.0), (Baseline, 4.0), (Baseline, 10.0), (Ottla, 1.0)] {
-            report.note(build, "cpu", "s/GiB", Target::OfBaseline(0.5), value);
-            report.note(build, "rate", "MiB/s", Target::None, value);
+            report.note(build.name(), "cpu", "s/GiB", Target::OfBaseline(0.5), value.into());
+            report.note(build.name(), "rate", "MiB/s", Target::None, value.into());
         }
         let figures = report.merged();
         assert_eq!(figures[0].verdict().unwrap().distance, Some(0.5));
@@ -221,17 +218,36 @@ mod tests {
     }
 
     #[test]
+    fn best_run_keeps_its_mark_and_its_timeline_when_saved() {
+        let mut report = Report::default();
+        report.begin_cell("steady-10p");
+        let runs = [("kafka", 900.0, 0.01), ("kafka", 700.0, 0.05), ("ottla", 3.0, 0.0), ("ottla", 5.0, 0.0)];
+        for (column, number, compiler_share) in runs {
+            let value = Value { number, compiler_share, timeline: vec![1.0, number] };
+            report.note(column, "steady-10p ack max", "ms", Target::None, value);
+        }
+        let file = tempfile::NamedTempFile::new().unwrap();
+        write(file.path(), &to_json(&report.merged())).unwrap();
+        let loaded = read(file.path()).unwrap();
+        assert_eq!(loaded[0].values["ottla"].timeline, [1.0, 3.0]);
+        let markdown = tables::markdown(&loaded);
+        assert!(markdown.contains("| 3.00 | 700* |") && markdown.contains(figure::COLD_NOTE), "{markdown}");
+        let [("steady-latency", svg)] = &chart::draw_all(&loaded)[..] else { panic!("expected one chart") };
+        assert_eq!(svg.matches("<polyline").count(), 2);
+    }
+
+    #[test]
     fn saved_figures_without_cells_or_targets_fill_only_missing_values() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let json = r#"[{"figure": "a", "unit": "ms", "kafka": 8.0, "ottla": 4.0, "limit": null}]"#;
         write(file.path(), json).unwrap();
         let mut report = Report::new(Some(file.path())).unwrap();
-        report.note(Ottla, "a", "ms", Target::None, 2.0);
+        report.note("ottla", "a", "ms", Target::None, 2.0.into());
         assert_eq!(report.value(Kafka, "a"), Some(8.0));
         let row = report.merged()[0].to_json();
         assert_eq!(
             [&row["ottla"], &row["ottla_by_kafka"], &row["limit"]],
-            [&2.0.into(), &0.25.into(), &Value::Null]
+            [&2.0.into(), &0.25.into(), &Json::Null]
         );
     }
 }

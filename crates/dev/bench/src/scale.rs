@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::load::Run;
 use crate::payload::Size;
 use crate::produce::Load;
-use crate::repeat::least;
+use crate::repeat::{least, settle};
 use crate::report::Target;
 use crate::throughput::{P99_TARGET, each_variant};
 
@@ -21,11 +21,10 @@ const PARTITIONS_MAX: i32 = 10_000;
 
 pub fn cells() -> Vec<Cell> {
     let cell = |(partitions, connections)| {
-        Cell::shared(&format!("scale-{partitions}p-{connections}c"), ALL, 1, move |bench, cluster| {
-            measure(bench, cluster, partitions, connections)
-        })
+        let name = format!("scale-{partitions}p-{connections}c");
+        Cell::shared(&name, ALL, 1, move |bench, cluster| measure(bench, cluster, partitions, connections))
     };
-    [(10, 10), (10, 1000), (1000, 10), (PARTITIONS_MAX, 10)].map(cell).into()
+    [(10, 1000), (PARTITIONS_MAX, 10)].map(cell).into()
 }
 
 fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32, connections: usize) -> Result<()> {
@@ -35,7 +34,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32, connection
     let runs = each_variant(bench, cluster, &load, |cluster| {
         // The runs share a topic, so that only the first one pays for the first write to each partition.
         let topic = cluster.create(partitions, &[])?;
-        let runs = (0..options.runs.max(2)).map(|_| load.append(cluster, &topic)).collect();
+        let runs = settle(bench, |_| load.append(cluster, &topic), Run::cpu_per_gib);
         if partitions == PARTITIONS_MAX {
             cluster.discard();
         } else {
@@ -44,6 +43,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32, connection
         runs
     })?;
     bench.note("", "s/GiB", Target::None, least(&runs, Run::cpu_per_gib));
-    bench.note("p99", "ms", P99_TARGET, least(&runs, Run::p99_ms));
+    let counted: Vec<Run> = runs.into_iter().filter(|run| bench.counts_latency(run)).collect();
+    bench.note("p99", "ms", P99_TARGET, least(&counted, Run::p99_ms));
     Ok(())
 }

@@ -23,6 +23,7 @@ use crate::bench::Bench;
 use crate::cell::{Cell, KAFKA_AND_OTTLA};
 use crate::cluster::{Cluster, TOPIC_PREFIX};
 use crate::connection::Connection;
+use crate::launch;
 use crate::payload::Size;
 use crate::produce::Load;
 use crate::repeat::{least, settle};
@@ -30,7 +31,6 @@ use crate::report::Target;
 use crate::subject::{Subject, free_ports};
 use crate::throughput::{self, Figures};
 use crate::tls::TlsPort;
-use crate::{launch, warm_up};
 
 const ACL_COUNT: usize = 10_000;
 /// With all ACLs in one request, Apache Kafka times out on a busy machine.
@@ -46,14 +46,13 @@ pub fn cells() -> Vec<Cell> {
     ]
 }
 
-/// Returns the load of `produce-16k-1p-none`.
+/// Returns the load of 16 KiB batches to one partition.
 fn load(bench: &Bench<'_>) -> Load {
     Load::new(Size::Usual, 1, Codec::None, bench.options)
 }
 
 fn records(bench: &Bench<'_>) -> Result<()> {
     let (mut cluster, _) = start_with_tls(bench)?;
-    warm_up::run(bench, &mut cluster)?;
     let figures = |prefix, cpu_max| Figures { prefix, ..Figures::of_cell(Target::OfKafka(cpu_max)) };
     throughput::produce(bench, &mut cluster, &load(bench), figures("produce", 0.25))?;
     throughput::fetch(bench, &mut cluster, &load(bench), figures("fetch", 0.4))
@@ -61,8 +60,7 @@ fn records(bench: &Bench<'_>) -> Result<()> {
 
 fn login(bench: &Bench<'_>) -> Result<()> {
     let (cluster, sasl) = start_with_tls(bench)?;
-    let runs =
-        settle(bench.options, |_| logins(&cluster.nodes[0], &sasl, bench.options.amount(1000)), |us| *us)?;
+    let runs = settle(bench, |_| logins(&cluster.nodes[0], &sasl, bench.options.amount(1000)), |us| *us)?;
     bench.note("cpu", "us/login", Target::OfKafka(0.25), least(&runs, |us| *us));
     Ok(())
 }
@@ -72,7 +70,7 @@ fn acls_and_quota(bench: &Bench<'_>) -> Result<()> {
         (Cluster::start(bench, 1)?, start_with_acls_and_quota(bench)?, load(bench));
     // The two nodes alternate, so that both meet the same noise.
     let both = |_| Ok((load.run(&mut plain)?, load.run(&mut guarded)?));
-    let runs = settle(bench.options, both, |(plain, guarded)| plain.cpu_per_gib() + guarded.cpu_per_gib())?;
+    let runs = settle(bench, both, |(plain, guarded)| plain.cpu_per_gib() + guarded.cpu_per_gib())?;
     let (without, with) = (least(&runs, |run| run.0.cpu_per_gib()), least(&runs, |run| run.1.cpu_per_gib()));
     bench.note("produce cpu", "s/GiB", Target::None, with);
     bench.note("produce p99", "ms", Target::None, least(&runs, |run| run.1.p99_ms()));

@@ -1,4 +1,4 @@
-//! The produce and fetch cells: CPU time, rate and latency at full speed, and latency at Apache Kafka's best rate.
+//! The produce and fetch cells: CPU time, rate and latency at full speed, and latency at a rate that Apache Kafka holds.
 
 use anyhow::Result;
 use ottla_record::Codec;
@@ -12,34 +12,39 @@ use crate::limit::Variant;
 use crate::load::Run;
 use crate::payload::Size;
 use crate::produce::Load;
-use crate::repeat::{least, most, settle};
+use crate::repeat::{least, most, once, settle};
 use crate::report::{PACED_P99, Target};
 use crate::subject::Implementation;
+use crate::warm_up::Jvms;
 
 pub const P99_TARGET: Target = Target::OfKafka(0.5);
 const PACED_SECONDS: f64 = 2.0;
+/// The shares of its best rate at which Apache Kafka is tried, until it holds one.
+const PACED_SHARES: [f64; 3] = [0.5, 0.25, 0.125];
 /// Ends a run at full speed before its last request. With replication, Apache Kafka would take half a minute.
 const RUN_SECONDS_MAX: f64 = 4.0;
 /// Small topics are read several times, so that the CPU time is large enough to measure.
 const FETCHED_MIB: usize = 2 << 10;
 
 pub fn single_node_cells() -> Vec<Cell> {
+    let produced = [
+        (Size::Large, 1, Codec::None),
+        (Size::Usual, 100, Codec::None),
+        (Size::OneRecord, 1, Codec::None),
+        (Size::Usual, 100, Codec::Lz4),
+        (Size::Usual, 100, Codec::Zstd),
+    ];
     let mut cells = Vec::new();
-    for codec in [Codec::None, Codec::Lz4, Codec::Zstd] {
-        let sizes =
-            [Size::Large, Size::Usual].into_iter().chain((codec == Codec::None).then_some(Size::OneRecord));
-        for (size, partitions) in sizes.flat_map(|size| [(size, 1), (size, 100)]) {
-            let name = format!("{}-{partitions}p-{codec}", size.name());
-            let load = move |bench: &Bench<'_>| Load::new(size, partitions, codec, bench.options);
-            // The limit program decompresses compressed batches.
-            let cpu = if size == Size::OneRecord { Target::OfKafka(0.27) } else { Target::OfLimit(1.25) };
-            cells.push(Cell::shared(&format!("produce-{name}"), ALL, 1, move |bench, cluster| {
-                produce(bench, cluster, &load(bench), Figures::of_cell(cpu)).map(drop)
-            }));
-            // A fetch does not depend on the codec, so one codec is enough.
-            if codec == Codec::Zstd {
-                continue;
-            }
+    for (size, partitions, codec) in produced {
+        let name = format!("{}-{partitions}p-{codec}", size.name());
+        let load = move |bench: &Bench<'_>| Load::new(size, partitions, codec, bench.options);
+        // The limit program decompresses compressed batches.
+        let cpu = if size == Size::OneRecord { Target::OfKafka(0.27) } else { Target::OfLimit(1.25) };
+        cells.push(Cell::shared(&format!("produce-{name}"), ALL, 1, move |bench, cluster| {
+            produce(bench, cluster, &load(bench), Figures::of_cell(cpu)).map(drop)
+        }));
+        // A fetch sends a range of a file, whatever its batches are.
+        if codec == Codec::None && size != Size::OneRecord {
             cells.push(Cell::shared(&format!("fetch-{name}"), ALL, 1, move |bench, cluster| {
                 fetch(bench, cluster, &load(bench), Figures::of_cell(Target::OfLimit(1.2)))
             }));
@@ -61,7 +66,7 @@ pub fn replicated_cells() -> Vec<Cell> {
             Ok(())
         })
     };
-    [(Size::Large, 1), (Size::Large, 100), (Size::Usual, 1), (Size::Usual, 100)].map(cell).into()
+    [(Size::Large, 1), (Size::Usual, 100)].map(cell).into()
 }
 
 /// The names and targets of a load's figures.
@@ -97,34 +102,59 @@ fn metrics(size: Size) -> (Metric, Metric) {
     }
 }
 
-/// Measures a load at full speed and at Apache Kafka's best rate. Returns the runs at full speed.
+/// Measures a load at full speed and at a rate that Apache Kafka holds. Returns the runs at full speed.
 pub fn produce(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: Figures) -> Result<Vec<Run>> {
     let options = bench.options;
     let load =
         &Load { duration_max: load.duration_max.min(options.seconds(RUN_SECONDS_MAX)), ..load.clone() };
-    let runs = each_variant(bench, cluster, load, |cluster| {
-        settle(options, |_| load.run(cluster), Run::cpu_per_gib)
-    })?;
-    if let Some(rate) = note_full_speed(bench, load, figures, &runs) {
-        let paced = load.paced(rate, options.seconds(PACED_SECONDS));
-        let runs = (0..options.runs.max(1)).map(|_| paced.run(cluster)).collect::<Result<Vec<_>>>()?;
-        bench.note(&figures.name(PACED_P99), "ms", P99_TARGET, least(&runs, Run::p99_ms));
+    let runs =
+        each_variant(bench, cluster, load, |cluster| settle(bench, |_| load.run(cluster), Run::cpu_per_gib))?;
+    note_full_speed(bench, load, figures, &runs);
+    if bench.implementation != Implementation::Limit {
+        paced(bench, cluster, load, figures, most(&runs, Run::requests_per_second))?;
     }
     Ok(runs)
+}
+
+/// Measures the latency on a fixed schedule. Apache Kafka chooses the rate from `best_rate`, in requests per second.
+fn paced(
+    bench: &Bench<'_>,
+    cluster: &mut Cluster,
+    load: &Load,
+    figures: Figures,
+    best_rate: f64,
+) -> Result<()> {
+    let (options, rate_name) = (bench.options, figures.name("paced rate"));
+    let rates = match bench.implementation {
+        Implementation::Kafka => PACED_SHARES.map(|share| share * best_rate).to_vec(),
+        _ => Vec::from_iter(bench.value(Implementation::Kafka, &bench.name(&rate_name))),
+    };
+    // The rows show that the figures are missing.
+    let (mut held_rate, mut p99_ms) = (f64::NAN, f64::NAN);
+    for rate in rates {
+        let paced = load.paced(rate, options.seconds(PACED_SECONDS));
+        let runs: Vec<_> = once(bench, || (0..options.runs.max(1)).map(|_| paced.run(cluster)).collect())?;
+        if runs.iter().all(|run| bench.counts_latency(run)) {
+            (held_rate, p99_ms) = (rate, least(&runs, Run::p99_ms));
+            break;
+        }
+    }
+    bench.note(&rate_name, "req/s", Target::None, held_rate);
+    bench.note(&figures.name(PACED_P99), "ms", P99_TARGET, p99_ms);
+    Ok(())
 }
 
 /// Writes so much that the kernel's write-back sets the rate. A run is long enough to need no repetition.
 fn sustained(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     let load = Load::new(Size::LargeRecords, 10, Codec::None, bench.options);
-    let run = |load: &Load, cluster: &mut Cluster| {
+    let short = Load { duration_max: bench.options.seconds(RUN_SECONDS_MAX), ..load.clone() };
+    let runs = each_variant(bench, cluster, &load, |cluster| {
         disk::ensure_room(bench.home, load.requests * load.batch.len(), bench.cell)?;
-        load.run(cluster)
-    };
-    let runs = each_variant(bench, cluster, &load, |cluster| Ok(vec![run(&load, cluster)?]))?;
+        Jvms::ALL.warm_up(bench.options, || short.run(cluster))?;
+        Ok(vec![once(bench, || load.run(cluster))?])
+    })?;
     let figures = Figures { p99: Target::OfKafka(1.0), ..Figures::of_cell(Target::OfLimit(1.25)) };
-    if let Some(rate) = note_full_speed(bench, &load, figures, &runs) {
-        bench.note(PACED_P99, "ms", P99_TARGET, run(&Load { rate: Some(rate), ..load }, cluster)?.p99_ms());
-    }
+    note_full_speed(bench, &load, figures, &runs);
     Ok(())
 }
 
@@ -150,22 +180,11 @@ pub fn each_variant(
     Ok(with_page_cache)
 }
 
-/// Notes the figures at full speed. Returns Apache Kafka's best rate in requests per second, if the subject is a broker
-/// and that rate is known.
-fn note_full_speed(bench: &Bench<'_>, load: &Load, figures: Figures, runs: &[Run]) -> Option<f64> {
+fn note_full_speed(bench: &Bench<'_>, load: &Load, figures: Figures, runs: &[Run]) {
     let ((cpu_unit, cpu), (rate_unit, rate)) = metrics(load.size);
     bench.note(&figures.name("cpu"), cpu_unit, figures.cpu, least(runs, cpu));
     bench.note(&figures.name("rate"), rate_unit, figures.rate, most(runs, rate));
     bench.note(&figures.name("p99"), "ms", figures.p99, least(runs, Run::p99_ms));
-    if bench.implementation == Implementation::Limit {
-        return None;
-    }
-    let Some(kafka) = bench.value(Implementation::Kafka, &bench.name(&figures.name("rate"))) else {
-        // The row shows that the figure is missing.
-        bench.note(&figures.name(PACED_P99), "ms", P99_TARGET, f64::NAN);
-        return None;
-    };
-    Some(kafka * runs[0].requests_per_second() / rate(&runs[0]))
 }
 
 /// Fills a topic with the load, and measures reading it from the page cache.
@@ -173,7 +192,7 @@ pub fn fetch(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: Fig
     let (_, topic) = load.fill(cluster)?;
     let (fetches, bytes_min) =
         (Fetches::new(cluster, &topic, load)?, bench.options.amount(FETCHED_MIB) << 20);
-    let runs = settle(bench.options, |_| fetches.run(cluster, bytes_min), Run::cpu_per_gib)?;
+    let runs = settle(bench, |_| fetches.run(cluster, bytes_min), Run::cpu_per_gib)?;
     bench.note(&figures.name("cpu"), "s/GiB", figures.cpu, least(&runs, Run::cpu_per_gib));
     bench.note(&figures.name("rate"), "MiB/s", figures.rate, most(&runs, Run::mib_per_second));
     cluster.delete(&topic)

@@ -39,7 +39,7 @@ pub fn cells() -> Vec<Cell> {
 }
 
 fn measure_small(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
-    let runs = settle(bench.options, |_| small(cluster, bench.options.amount(1500)), |run| run.cpu_us)?;
+    let runs = settle(bench, |_| small(cluster, bench.options.amount(1500)), |run| run.cpu_us)?;
     bench.note("cpu", "us/txn", Target::OfKafka(0.2), least(&runs, |run| run.cpu_us));
     bench.note("to visible p50", "us", Target::None, least(&runs, |run| run.to_visible.p50));
     bench.note("to visible p99", "us", Target::OfKafka(0.4), least(&runs, |run| run.to_visible.p99));
@@ -50,7 +50,7 @@ fn measure_bulk(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     let load = Load::new(Size::Usual, 1, Codec::None, bench.options);
     // The two loads alternate, so that both meet an equally warm node.
     let both = |_| Ok((load.run(cluster)?, bulk(cluster, &load)?));
-    let runs = settle(bench.options, both, |(plain, bulk)| plain.cpu_per_gib() + bulk.cpu_per_gib())?;
+    let runs = settle(bench, both, |(plain, bulk)| plain.cpu_per_gib() + bulk.cpu_per_gib())?;
     let (plain, bulk): (Vec<Run>, Vec<Run>) = runs.into_iter().unzip();
     let (plain, cpu) = (least(&plain, Run::cpu_per_gib), least(&bulk, Run::cpu_per_gib));
     bench.note("cpu", "s/GiB", Target::None, cpu);
@@ -127,5 +127,15 @@ fn bulk(cluster: &mut Cluster, load: &Load) -> Result<Run> {
     consumer.check_batches(batches)?;
     cluster.delete(&topic)?;
     let latency = Percentiles::of(producers.into_iter().flat_map(|producer| producer.latencies).collect());
-    Ok(Run { begun, cpu, wall, bytes: batches * load.batch.len(), requests: batches, latency })
+    let bytes = batches * load.batch.len();
+    Ok(Run {
+        begun,
+        cpu,
+        wall,
+        bytes,
+        requests: batches,
+        latency,
+        timeline: Vec::new(),
+        is_on_schedule: true,
+    })
 }

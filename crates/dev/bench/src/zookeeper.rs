@@ -17,7 +17,6 @@ use crate::load::joined;
 use crate::percentiles::Percentiles;
 use crate::repeat::{least, settle};
 use crate::report::Target;
-use crate::subject::Implementation;
 use servers::Servers;
 use session::Session;
 
@@ -25,8 +24,6 @@ const DATA: &[u8] = &[b'x'; 100];
 /// The znodes of one parent, including the parent. One `multi` creates them.
 const FAMILY: usize = 1000;
 const RUN_MS: usize = 2000;
-/// The time for which a JVM gets a load before its first measured run, for each server that shares the processors.
-const JVM_WARM_UP_MS: usize = 8000;
 /// The time for which a server is idle before its memory is read.
 const IDLE_MS: usize = 2000;
 
@@ -81,14 +78,10 @@ fn requests(
     let mut servers = new_servers(bench, size)?;
     let paths = family(0);
     create(&mut servers.start()?, &paths)?;
-    let is_jvm = bench.implementation == Implementation::Kafka;
     let requests: Vec<_> = paths.iter().map(|path| request(path)).collect();
     for (connections, in_flight, cpu_aim) in PIPELINES {
-        let run = |ms| measure(&servers, &requests, connections, in_flight, duration(bench, ms));
-        if is_jvm {
-            run(JVM_WARM_UP_MS * if in_flight > 1 { size } else { 1 })?;
-        }
-        let runs = settle(bench.options, |_| run(RUN_MS), |run| run.cpu_us)?;
+        let run = |_| measure(&servers, &requests, connections, in_flight, duration(bench, RUN_MS));
+        let runs = settle(bench, run, |run| run.cpu_us)?;
         let name = format!("x{}", connections * in_flight);
         bench.note(&format!("{name} cpu"), "us/req", cpu_aim, least(&runs, |run| run.cpu_us));
         bench.note(&format!("{name} p50"), "us", latency_aim, least(&runs, |run| run.latency.p50));

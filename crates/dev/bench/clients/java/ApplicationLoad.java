@@ -1,3 +1,4 @@
+import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -23,8 +24,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * The load of the java-* cells: producers of keyed records at a fixed rate, and consumer groups at the end of the log.
  * All clients have their default configs, except for the codec.
  *
- * <p>After the warm-up and after each run, prints the numbers of acknowledged records and of fetch responses so far, and
- * the median microseconds from producer to consumer since the last line. Exits with an error unless every
+ * <p>Each byte of input starts a run. After it, prints the numbers of acknowledged records and of fetch responses so
+ * far, and the median microseconds from producer to consumer since the last line. Exits with an error unless every
  * record is acknowledged and every group receives as many records.
  */
 public final class ApplicationLoad {
@@ -42,8 +43,6 @@ public final class ApplicationLoad {
     private final int producers = Integer.getInteger("load.producers");
     private final int groups = Integer.getInteger("load.groups");
     private final int members = Integer.getInteger("load.members");
-    private final int runs = Integer.getInteger("load.runs");
-    private final long warmUpMs = Long.getLong("load.warm.up.ms");
     private final long runMs = Long.getLong("load.run.ms");
 
     private final CountDownLatch assigned = new CountDownLatch(groups * members);
@@ -55,12 +54,12 @@ public final class ApplicationLoad {
 
     private ApplicationLoad() {}
 
-    public static void main(String[] args) throws InterruptedException {
+    public static void main(String[] args) throws IOException, InterruptedException {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
         new ApplicationLoad().run();
     }
 
-    private void run() throws InterruptedException {
+    private void run() throws IOException, InterruptedException {
         List<Thread> consumerThreads = new ArrayList<>();
         List<AtomicLong> received = new ArrayList<>();
         for (int group = 0; group < groups; group++) {
@@ -79,8 +78,8 @@ public final class ApplicationLoad {
             producerThreads.add(start(() -> produce(random)));
         }
         await("a record is acknowledged", () -> acknowledged.get() > 0);
-        for (int run = 0; run <= runs; run++) {
-            Thread.sleep(run == 0 ? warmUpMs : runMs);
+        while (System.in.read() >= 0) {
+            Thread.sleep(runMs);
             long fetches = fetchTotals.stream().mapToLong(it -> ((Number) it.metricValue()).longValue()).sum();
             System.out.println(acknowledged.get() + " " + fetches + " " + takeMedianMicros());
         }

@@ -25,10 +25,9 @@ public final class ClientLoad {
     private final int partitions;
     private final int records;
     private final int recordBytes;
-    private final int rounds;
     private final Properties settings = new Properties();
 
-    /** MODE BOOTSTRAP TOPIC PARTITIONS RECORDS RECORD_BYTES ROUNDS [NAME=VALUE ...] */
+    /** MODE BOOTSTRAP TOPIC PARTITIONS RECORDS RECORD_BYTES [NAME=VALUE ...]. Each byte of input starts a round. */
     public static void main(String[] args) throws Exception {
         ClientLoad load = new ClientLoad(args);
         switch (args[0]) {
@@ -49,9 +48,8 @@ public final class ClientLoad {
         partitions = Integer.parseInt(args[3]);
         records = Integer.parseInt(args[4]);
         recordBytes = Integer.parseInt(args[5]);
-        rounds = Integer.parseInt(args[6]);
         settings.put("bootstrap.servers", args[1]);
-        for (String pair : Arrays.copyOfRange(args, 7, args.length)) {
+        for (String pair : Arrays.copyOfRange(args, 6, args.length)) {
             String[] parts = pair.split("=", 2);
             settings.put(parts[0], parts[1]);
         }
@@ -78,7 +76,7 @@ public final class ClientLoad {
         byte[][] payloads = payloads();
         AtomicInteger acknowledged = new AtomicInteger();
         try (KafkaProducer<byte[], byte[]> producer = producer()) {
-            for (int round = 1; round <= rounds; round++) {
+            for (int round = 1; System.in.read() >= 0; round++) {
                 long begun = System.nanoTime();
                 double cpu = cpuSeconds();
                 for (int number = 0; number < records; number++) {
@@ -111,7 +109,7 @@ public final class ClientLoad {
     private void consume() throws Exception {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer()) {
             consumer.assign(all());
-            for (int round = 0; round < rounds; round++) {
+            while (System.in.read() >= 0) {
                 consumer.seekToBeginning(all());
                 long begun = System.nanoTime();
                 double cpu = cpuSeconds();
@@ -130,7 +128,7 @@ public final class ClientLoad {
     }
 
     private void latency() throws Exception {
-        for (int round = 0; round < rounds; round++) {
+        while (System.in.read() >= 0) {
             try (KafkaConsumer<byte[], byte[]> consumer = consumer()) {
                 consumer.assign(all());
                 consumer.seekToEnd(all());

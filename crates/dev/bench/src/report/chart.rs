@@ -1,15 +1,15 @@
-//! SVG bar charts. They have no background, and their colours have enough contrast on both white and black.
+//! The list of charts, and the bar charts.
 
-use super::figure::{Figure, PACED_P99, columns_of, number};
+use super::figure::{COLD_MARK, COLD_NOTE, Figure, PACED_P99, columns_of};
+use super::svg::{self, bar, text};
+use super::timeline;
 
-const WIDTH: usize = 820;
 /// The left edge of the bars. The labels end before it.
 const BARS_X: usize = 330;
 const BAR_LENGTH_MAX: f64 = 380.0;
 /// The distance from one bar to the next.
 const BAR_STEP: usize = 15;
 const ROW_GAP: usize = 12;
-const TEXT_COLOUR: &str = "#737d89";
 
 struct Chart {
     file: &'static str,
@@ -48,9 +48,10 @@ const CHARTS: [Chart; 11] = [
         rows: Rows::Listed(&[
             ("1000/s to consumer p99", "Producer to consumer, 1,000 records/s"),
             ("rf3 1000/s to consumer p99", "The same with three replicas"),
-            ("produce-16k-100p-none p99 at Kafka's rate", "16 KiB batches at Kafka's best rate"),
-            ("produce-960k-1p-none p99 at Kafka's rate", "960 KiB batches at Kafka's best rate"),
-            ("produce-800k-10p-12gib p99 at Kafka's rate", "12 GiB at Kafka's best rate"),
+            ("steady-10p ack p99", "125 MiB/s to 10 partitions"),
+            ("steady-1000p ack p99", "125 MiB/s to 1,000 partitions"),
+            ("rf3-steady ack p99", "40 MiB/s with three replicas"),
+            ("steady-fsync ack p99", "20 MiB/s with fsync"),
         ]),
     },
     Chart {
@@ -77,7 +78,7 @@ const CHARTS: [Chart; 11] = [
     },
     Chart {
         file: "produce-p99",
-        title: "Time to the acknowledgement (p99) at Kafka's best rate",
+        title: "Time to the acknowledgement (p99) at a rate that Kafka holds",
         rows: Rows::Matching(|it| it.name.ends_with(PACED_P99)),
     },
     Chart {
@@ -116,7 +117,8 @@ fn is_cpu(figure: &Figure, cell_prefix: &str) -> bool {
 
 /// Returns the file name, without an extension, and the content of each chart that has values.
 pub fn draw_all(figures: &[Figure]) -> Vec<(&'static str, String)> {
-    CHARTS.iter().filter_map(|chart| Some((chart.file, chart.draw(figures)?))).collect()
+    let bars = CHARTS.iter().filter_map(|chart| Some((chart.file, chart.draw(figures)?)));
+    bars.chain(timeline::draw(figures).map(|svg| ("steady-latency", svg))).collect()
 }
 
 impl Chart {
@@ -140,18 +142,14 @@ impl Chart {
         let is_shared_scale = matches!(self.rows, Rows::Matching(_));
         let hint =
             if is_shared_scale { "Lower is better." } else { "Lower is better. Each row has its own scale." };
-        let mut parts =
-            vec![text(0, 18, r#"font-size="16" font-weight="bold""#, self.title), text(0, 42, "", hint)];
-        for (x, (key, name)) in (BARS_X..).step_by(100).zip(&columns) {
-            parts.extend([bar(x, 32, 12.0, key), text(x + 18, 42, "", name)]);
-        }
+        let mut parts = vec![text(0, 42, "", hint), svg::legend(BARS_X, &columns)];
         let mut y = 62;
         for (label, figure) in labels.into_iter().zip(&figures) {
             let scaled_alike = |other: &&&Figure| {
                 other.unit == figure.unit && (is_shared_scale || other.name == figure.name)
             };
             let values = figures.iter().filter(scaled_alike).flat_map(|other| other.values.values());
-            let longest = values.copied().fold(f64::MIN_POSITIVE, f64::max);
+            let longest = values.map(|value| value.number).fold(f64::MIN_POSITIVE, f64::max);
             parts.push(text(
                 BARS_X - 10,
                 y + figure.values.len() * BAR_STEP / 2 + 3,
@@ -160,35 +158,17 @@ impl Chart {
             ));
             for (key, value) in columns.iter().filter_map(|(key, _)| Some((key, figure.value(key)?))) {
                 let length = (value / longest * BAR_LENGTH_MAX).max(1.0);
-                let shown = format!("{} {}", number(Some(value)), figure.unit.replace("us", "µs"));
+                let shown = format!("{} {}", figure.shown(key), figure.unit.replace("us", "µs"));
                 let end = BARS_X + length as usize + 6;
                 parts.extend([bar(BARS_X, y, length, key), text(end, y + 10, r#"font-size="12""#, &shown)]);
                 y += BAR_STEP;
             }
             y += ROW_GAP;
         }
-        Some(format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{y}\" viewBox=\"0 0 {WIDTH} {y}\" \
-             font-family=\"Helvetica, Arial, sans-serif\" font-size=\"13\" fill=\"{TEXT_COLOUR}\" role=\"img\">\n\
-             <title>{}</title>\n{}</svg>\n",
-            self.title,
-            parts.concat()
-        ))
+        if figures.iter().any(|figure| figure.has_cold_value()) {
+            parts.push(text(0, y + 10, r#"font-size="12""#, &format!("{COLD_MARK} {COLD_NOTE}")));
+            y += BAR_STEP;
+        }
+        Some(svg::document(self.title, y, &parts))
     }
-}
-
-fn bar(x: usize, y: usize, length: f64, column: &str) -> String {
-    let colour = match column {
-        "ottla" => "#2f81f7",
-        "kafka" | "java" => "#d9822b",
-        "baseline" => "#a371f7",
-        "limit" => "#8b949e",
-        _ => "#1fa37c",
-    };
-    format!("<rect x=\"{x}\" y=\"{y}\" width=\"{length:.1}\" height=\"12\" fill=\"{colour}\"/>\n")
-}
-
-fn text(x: usize, y: usize, attributes: &str, content: &str) -> String {
-    let content = content.replace('&', "&amp;").replace('<', "&lt;");
-    format!("<text x=\"{x}\" y=\"{y}\" {attributes}>{content}</text>\n")
 }

@@ -4,10 +4,15 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Value as Json, json};
 
-/// The suffix of the figure that is measured at Apache Kafka's best rate.
-pub const PACED_P99: &str = "p99 at Kafka's rate";
+use crate::warm_up::WARM_SHARE;
+
+/// The suffix of the figure that is measured at a rate that Apache Kafka holds.
+pub const PACED_P99: &str = "paced p99";
+/// Follows a value of a JVM that was not warm.
+pub const COLD_MARK: &str = "*";
+pub const COLD_NOTE: &str = "The JVM's compiler threads took 5% or more of its CPU time.";
 
 pub const OTTLA: &str = "ottla";
 /// Each subject's key in JSON, and its name in tables and charts.
@@ -52,7 +57,29 @@ pub struct Figure {
     pub unit: String,
     pub target: Target,
     /// By the keys of [`COLUMNS`].
-    pub values: BTreeMap<&'static str, f64>,
+    pub values: BTreeMap<&'static str, Value>,
+}
+
+/// One subject's value of a figure.
+#[derive(Clone, Default)]
+pub struct Value {
+    pub number: f64,
+    /// The share of the subject's CPU time that a JVM's compiler threads took.
+    pub compiler_share: f64,
+    /// The value in each second of the run. Most figures have none.
+    pub timeline: Vec<f64>,
+}
+
+impl From<f64> for Value {
+    fn from(number: f64) -> Self {
+        Self { number, ..Self::default() }
+    }
+}
+
+impl Value {
+    pub fn is_cold(&self) -> bool {
+        self.compiler_share >= WARM_SHARE
+    }
 }
 
 /// A figure compared with its target.
@@ -67,14 +94,25 @@ pub struct Verdict {
 
 impl Figure {
     pub fn value(&self, column: &str) -> Option<f64> {
-        self.values.get(column).copied()
+        self.values.get(column).map(|value| value.number)
+    }
+
+    /// Formats a subject's value, with its mark.
+    pub fn shown(&self, column: &str) -> String {
+        let is_cold = self.values.get(column).is_some_and(Value::is_cold);
+        number(self.value(column)) + if is_cold { COLD_MARK } else { "" }
+    }
+
+    pub fn has_cold_value(&self) -> bool {
+        self.values.values().any(Value::is_cold)
     }
 
     /// Sets a subject's value, unless it has a better one. Lower is better, except for rates and lower bounds.
-    pub fn keep_best(&mut self, column: &'static str, value: f64) {
-        let better =
-            if self.unit.ends_with("/s") || self.target.is_lower_bound() { f64::max } else { f64::min };
-        self.values.entry(column).and_modify(|best| *best = better(*best, value)).or_insert(value);
+    pub fn keep_best(&mut self, column: &'static str, value: Value) {
+        let is_higher_better = self.unit.ends_with("/s") || self.target.is_lower_bound();
+        if self.value(column).is_none_or(|best| (value.number > best) == is_higher_better) {
+            self.values.insert(column, value);
+        }
     }
 
     /// Returns Ottla's value divided by that of another subject.
@@ -120,7 +158,7 @@ impl Figure {
         Some(Verdict { target: format!("{relation} {bound}{reference}"), ratio, distance })
     }
 
-    pub fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Json {
         let mut row = json!({
             "cell": self.cell,
             "figure": self.name,
@@ -137,14 +175,29 @@ impl Figure {
             row[column] = json!(self.value(column));
             row[format!("ottla_by_{column}")] = json!(self.ratio(column));
         }
+        for (column, value) in &self.values {
+            if value.compiler_share > 0.0 {
+                row[format!("{column}_compiler_share")] = json!(value.compiler_share);
+            }
+            if !value.timeline.is_empty() {
+                row[format!("{column}_timeline")] = json!(value.timeline);
+            }
+        }
         row
     }
 
     /// Parses a row of [`Self::to_json`]. The cell and the target are optional.
-    pub fn from_json(row: &Value) -> Result<Self> {
+    pub fn from_json(row: &Json) -> Result<Self> {
         let text = |key| row[key].as_str().map(str::to_owned);
         let name = text("figure").with_context(|| format!("a row has no figure: {row}"))?;
-        let value = |(column, _): (&'static str, _)| Some((column, row[column].as_f64()?));
+        let value = |(column, _): (&'static str, _)| {
+            let value = Value {
+                number: row[column].as_f64()?,
+                compiler_share: row[format!("{column}_compiler_share")].as_f64().unwrap_or(0.0),
+                timeline: Vec::deserialize(&row[format!("{column}_timeline")]).unwrap_or_default(),
+            };
+            Some((column, value))
+        };
         Ok(Self {
             cell: text("cell").unwrap_or_else(|| name.split(' ').next().unwrap_or_default().to_owned()),
             unit: text("unit").unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! The tables of figures and of targets, as aligned text and as Markdown.
 
-use super::figure::{Figure, OTTLA, columns_of, number};
+use super::figure::{COLD_MARK, COLD_NOTE, Figure, OTTLA, columns_of, number};
 
 /// Rows of text, of which the first is the header.
 struct Table {
@@ -13,7 +13,12 @@ struct Table {
 pub fn text(figures: &[Figure]) -> String {
     let (clients, brokers): (Vec<_>, Vec<_>) = figures.iter().partition(|figure| figure.is_of_clients());
     let tables = [list(&brokers), list(&clients), targets(figures)];
-    tables.iter().filter(|table| table.rows.len() > 1).map(Table::to_text).collect::<Vec<_>>().join("\n")
+    let texts = tables.iter().filter(|table| table.rows.len() > 1).map(Table::to_text);
+    texts.chain(footnote(figures)).collect::<Vec<_>>().join("\n")
+}
+
+fn footnote(figures: &[Figure]) -> Option<String> {
+    figures.iter().any(Figure::has_cold_value).then(|| format!("({COLD_MARK}) {COLD_NOTE}\n"))
 }
 
 /// Returns the targets, and then a table for each family of cells with the same figures.
@@ -37,6 +42,7 @@ pub fn markdown(figures: &[Figure]) -> String {
             format!("## {first} and similar cells\n\nEach entry lists {subjects}.\n\n{table}")
         });
     }
+    sections.extend(footnote(figures));
     sections.join("\n")
 }
 
@@ -64,8 +70,8 @@ fn list(figures: &[&Figure]) -> Table {
     header.extend(others.clone().map(|(_, name)| format!("Ottla / {name}")));
     let mut rows = vec![header];
     for figure in figures {
-        let values = columns.iter().map(|(key, _)| figure.value(key));
-        let numbers = values.chain(others.clone().map(|(key, _)| figure.ratio(key))).map(number);
+        let values = columns.iter().map(|(key, _)| figure.shown(key));
+        let numbers = values.chain(others.clone().map(|(key, _)| number(figure.ratio(key))));
         rows.push([figure.name.clone(), figure.unit.clone()].into_iter().chain(numbers).collect());
     }
     Table { rows, names: 2 }
@@ -78,7 +84,7 @@ fn matrix(cells: &[&[&Figure]]) -> Table {
     let entry = |figure: &&Figure| match figure.value("limit") {
         // A variant of the limit program.
         Some(value) if figure.values.len() == 1 && figure.name.ends_with(" limit") => number(Some(value)),
-        _ => columns.iter().map(|(key, _)| number(figure.value(key))).collect::<Vec<_>>().join(" / "),
+        _ => columns.iter().map(|(key, _)| figure.shown(key)).collect::<Vec<_>>().join(" / "),
     };
     let mut rows = vec![["Cell".to_owned()].into_iter().chain(cells[0].iter().map(heading)).collect()];
     rows.extend(
