@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_model::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
+use crate::backlog::BacklogSender;
 use crate::checkpoint::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
@@ -37,6 +38,8 @@ pub(crate) struct DirShared {
     pub reserve: Arc<Reserve>,
     pub progress: Arc<LoadProgress>,
     pub journal: OnceLock<Arc<Journal>>,
+    /// Set if the directory has paced syncs.
+    pub backlog: OnceLock<BacklogSender>,
     /// Set by a broker before it loads the logs.
     pub run: OnceLock<Run>,
     /// The files that have the checksums of the checkpoints.

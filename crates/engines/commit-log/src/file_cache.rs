@@ -259,6 +259,16 @@ impl FileHandle {
         }
     }
 
+    /// Syncs the file if it has unsynced writes.
+    pub(crate) fn sync_if_dirty(&self) -> io::Result<()> {
+        self.open_file().filter(|file| file.is_dirty()).map_or(Ok(()), |file| file.sync())
+    }
+
+    /// Returns the bytes that have been written to the file since its last sync began.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.open_file().map_or(0, |file| file.unsynced_bytes())
+    }
+
     /// Completes a sync of the whole file system, which does not notice that the file [has lost its name](successor).
     pub(crate) fn secure_name(&self) -> io::Result<()> {
         self.open_file().map_or(Ok(()), |file| file.secure_name())

@@ -8,8 +8,9 @@
 //!
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`Journal`],
-//! [`LogDir`]. For damage: `integrity` (finding it), `listing` (missing files) and [`Repair`].
+//! [`Backlog`], [`LogDir`]. For damage: `integrity` (finding it), `listing` (missing files) and [`Repair`].
 
+mod backlog;
 mod batch_run;
 pub mod checkpoint;
 pub mod claim;
@@ -40,6 +41,7 @@ mod text_file;
 mod time_limit;
 mod view;
 
+pub use backlog::{Backlog, BacklogEntry, PacedSync};
 pub use batch_run::{AbortedBatches, BatchRun};
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};

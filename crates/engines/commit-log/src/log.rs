@@ -384,6 +384,9 @@ impl Log {
         self.segments.push(segment.clone());
         self.publish_segments();
         self.activate(segment, base_offset)?;
+        if let Some(backlog) = self.dir.backlog.get() {
+            backlog.note_roll(&self.shared, &old.log, old.size_bytes());
+        }
         // This comes last, because a snapshot at which no segment begins is evidence that the log was synced.
         self.write_snapshot()
     }

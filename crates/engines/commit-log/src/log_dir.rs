@@ -13,6 +13,7 @@ use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use thiserror::Error;
 
+use crate::backlog::{Backlog, BacklogEntry, BacklogSender};
 use crate::checkpoint::{
     self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, META_PROPERTIES, MetaProperties,
     OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -98,6 +99,7 @@ impl LogDir {
                 reserve,
                 progress: Arc::default(),
                 journal: OnceLock::new(),
+                backlog: OnceLock::new(),
                 run: OnceLock::new(),
                 checksums: Mutex::default(),
                 kept: Mutex::default(),
@@ -120,6 +122,12 @@ impl LogDir {
 
     pub fn path(&self) -> &Path {
         &self.shared.path
+    }
+
+    /// Passes the entries for `backlog` to `send` from now on. Appends call it, so it must not block. Only the first
+    /// call has an effect.
+    pub fn report_backlog(&self, backlog: &Backlog, send: impl Fn(BacklogEntry) + Send + Sync + 'static) {
+        self.shared.backlog.get_or_init(|| BacklogSender::new(backlog, send));
     }
 
     /// Logs of this directory that are open.

@@ -280,6 +280,8 @@ impl TopicDefaults {
 pub struct LogManagerConfig {
     /// The limits of each log directory's journal. `None` with `log.journal=off`.
     pub journal: Option<JournalConfig>,
+    /// The unsynced data of a log directory beyond which it has paced syncs. `None` if they are off.
+    pub backlog_bytes: Option<u64>,
     pub retention_check_interval_ms: i64,
     pub recovery_point_checkpoint_interval_ms: i32,
     pub start_offset_checkpoint_interval_ms: i32,
@@ -289,6 +291,7 @@ impl LogManagerConfig {
     fn read(values: &Values<'_>) -> Self {
         Self {
             journal: (values.get(broker_key!("log.journal")) == "fsync").then(JournalConfig::default),
+            backlog_bytes: u64::try_from(values.get(broker_key!("log.flush.backlog.bytes"))).ok(),
             retention_check_interval_ms: values.get(broker_key!("log.retention.check.interval.ms")),
             recovery_point_checkpoint_interval_ms: values
                 .get(broker_key!("log.flush.offset.checkpoint.interval.ms")),

@@ -30,6 +30,7 @@ mod mirror;
 mod mistakes;
 mod new_logs;
 mod node;
+mod paced_syncs;
 mod pipeline;
 mod quorum;
 mod quorum_crash;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use super::FileHandle;
 use super::open_file::OpenFile;
-use crate::disk::{DiskFile, OpenMode};
+use crate::disk::OpenMode;
 
 /// The last open file of one [`FileHandle`]. It does not keep the file open.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct AppendFile(Weak<OpenFile>);
 impl AppendFile {
     /// Like [`FileHandle::get`]. A file with unsynced writes is open in any case, so its handle is not locked.
     #[inline]
-    pub fn get(&mut self, handle: &Arc<FileHandle>) -> io::Result<Arc<impl DiskFile + use<>>> {
+    pub fn get(&mut self, handle: &Arc<FileHandle>) -> io::Result<Arc<OpenFile>> {
         if let Some(file) = self.0.upgrade().filter(|file| file.is_dirty()) {
             return Ok(file);
         }

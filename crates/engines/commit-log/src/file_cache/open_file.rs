@@ -15,13 +15,13 @@ use crate::names;
 
 /// A file that a [`FileHandle`] has opened.
 #[derive(Debug)]
-pub(super) struct OpenFile {
+pub(crate) struct OpenFile {
     file: Arc<dyn DiskFile>,
-    pub handle: Weak<FileHandle>,
+    pub(super) handle: Weak<FileHandle>,
     this: Weak<Self>,
     config: FileCacheConfig,
-    /// Whether the file was written since the start of its last sync.
-    is_dirty: AtomicBool,
+    /// The bytes written since the start of the last sync.
+    unsynced_bytes: AtomicU64,
     /// A copy of the handle's flag, which a write can check without a reference to the handle.
     sync_failed: AtomicBool,
     /// Held during a sync, because the kernel reports an error to only one of two concurrent syncs. It has
@@ -40,7 +40,7 @@ impl OpenFile {
             handle: Arc::downgrade(handle),
             this: this.clone(),
             config: handle.cache.config,
-            is_dirty: AtomicBool::new(false),
+            unsynced_bytes: AtomicU64::new(0),
             sync_failed: AtomicBool::new(handle.sync_failed.load(Ordering::SeqCst)),
             syncing: Mutex::default(),
             is_replaced: AtomicBool::new(false),
@@ -49,7 +49,11 @@ impl OpenFile {
     }
 
     pub fn is_dirty(&self) -> bool {
-        self.is_dirty.load(Ordering::SeqCst)
+        self.unsynced_bytes() > 0
+    }
+
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.unsynced_bytes.load(Ordering::SeqCst)
     }
 
     pub fn is_replaced(&self) -> bool {
@@ -119,8 +123,8 @@ impl DiskFile for OpenFile {
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         self.check_not_failed()?;
         self.file.write_all_vectored_at(bufs, position)?;
-        if !self.is_dirty()
-            && !self.is_dirty.swap(true, Ordering::SeqCst)
+        let bytes: usize = bufs.iter().map(|buf| buf.len()).sum();
+        if self.unsynced_bytes.fetch_add(bytes.max(1) as u64, Ordering::SeqCst) == 0
             && let Some((handle, this)) = self.handle.upgrade().zip(self.this.upgrade())
         {
             handle.cache.unsynced.insert(this, &self.config);
@@ -144,7 +148,7 @@ impl DiskFile for OpenFile {
 
     fn sync(&self) -> io::Result<()> {
         let mut syncing = self.syncing.lock();
-        self.is_dirty.store(false, Ordering::SeqCst);
+        self.unsynced_bytes.store(0, Ordering::SeqCst);
         let synced = self.check_not_failed().and_then(|()| self.file.sync());
         let synced = synced.and_then(|()| self.update_successor(&mut syncing));
         self.sync_failed.store(synced.is_err(), Ordering::SeqCst);

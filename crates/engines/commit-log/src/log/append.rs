@@ -373,6 +373,9 @@ impl Log {
         let position = written.during("append to", context)?;
         // Readers are about to see everything below `end`.
         assert_eq!(position, end, "{}: bytes written differ from bytes staged", self.partition());
+        if let Some(backlog) = self.dir.backlog.get() {
+            backlog.note_write(&self.view.shared, &segment.log, end - start, file.unsynced_bytes());
+        }
         for entry in self.staged.index.drain(..) {
             segment.index.push(entry).during("write", || segment.index.file().path())?;
         }

@@ -1,5 +1,6 @@
 //! The log engine from outside: golden directories, life of a log, crashes.
 
+mod backlog;
 mod batch_runs;
 mod checksums;
 mod claim;

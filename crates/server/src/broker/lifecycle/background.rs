@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::broker::log_dirs::{self, Cleaner, Maintenance, TICK, Withdrawals};
+use crate::broker::log_dirs::{self, Cleaner, Maintenance, PacedSyncs, TICK, Withdrawals};
 use crate::broker::parts::Broker;
 use crate::broker::remote_replication::RemoteReplicationTasks;
 use crate::broker::tiering::{Tiering, TieringTasks};
@@ -36,6 +36,10 @@ impl Background {
         for dir in log_dirs.opened() {
             let maintenance = Maintenance::new(config, partitions.clone(), log_dirs.clone(), dir.id);
             joined.push(spawn("ottla-log-dir", maintenance.run(signal())));
+            if let Some(limit_bytes) = config.log_manager.backlog_bytes {
+                let syncs = PacedSyncs::new(log_dirs.clone(), dir, limit_bytes);
+                joined.push(spawn("ottla-paced", syncs.run(signal())));
+            }
         }
         // A cleaning that is still running when its log is closed leaves nothing behind.
         let cleaner =

@@ -77,7 +77,7 @@ fn of_replication(plan: &Plan) -> String {
 
 fn of_sizes(random: &mut Random) -> String {
     // An empty value leaves the config as it is.
-    let choices: [(&str, &[&str]); 12] = [
+    let choices: [(&str, &[&str]); 13] = [
         ("log.roll.ms", &["", "", "400", "5000"]),
         ("log.index.interval.bytes", &["", "1", "300"]),
         ("log.segment.delete.delay.ms", &["0", "500", "500", ""]),
@@ -90,6 +90,7 @@ fn of_sizes(random: &mut Random) -> String {
         ("num.replica.fetchers", &["", "", "2"]),
         ("max.incremental.fetch.session.cache.slots", &["", "", "1"]),
         ("follower.fetch.last.tiered.offset.enable", &["", "true"]),
+        ("log.flush.backlog.bytes", &["", "", "2000"]),
     ];
     let chosen = choices.map(|(name, values)| (name, random.pick(values)));
     chosen

@@ -1,0 +1,143 @@
+//! The segments of a log directory that have much unsynced data, and the choice of the next one to sync.
+//!
+//! One large sync saturates the disk, and stalls appends for as long. Small syncs that never overlap do not. Such a
+//! paced sync covers only a segment's data file, and moves no offset, so it needs no access to the log's owner. The
+//! next commit or checkpoint syncs the file again, and finds little to write.
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use crate::error::{IoContext, StorageError};
+use crate::file_cache::FileHandle;
+use crate::view::LogStatus;
+
+/// A segment counts from this fraction of the limit. A smaller sync is not worth its fixed cost.
+const STEPS_PER_LIMIT: u64 = 32;
+
+/// Reports the segments of one log directory that have gained another step of unsynced data, or have been rolled.
+pub(crate) struct BacklogSender {
+    /// A power of two.
+    step_bytes: u64,
+    send: Box<dyn Fn(BacklogEntry) + Send + Sync>,
+}
+
+impl fmt::Debug for BacklogSender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BacklogSender").field("step_bytes", &self.step_bytes).finish_non_exhaustive()
+    }
+}
+
+impl BacklogSender {
+    pub fn new(backlog: &Backlog, send: impl Fn(BacklogEntry) + Send + Sync + 'static) -> Self {
+        Self { step_bytes: backlog.step_bytes, send: Box::new(send) }
+    }
+
+    /// Reports a file to which `written_bytes` have been appended, if its `unsynced_bytes` have completed a step.
+    #[inline]
+    pub fn note_write(
+        &self,
+        log: &Arc<LogStatus>,
+        file: &Arc<FileHandle>,
+        written_bytes: u64,
+        unsynced_bytes: u64,
+    ) {
+        let changed_bits = unsynced_bytes.saturating_sub(written_bytes) ^ unsynced_bytes;
+        if changed_bits >= self.step_bytes {
+            self.send(log, file, SegmentState::Active);
+        }
+    }
+
+    /// Reports a rolled segment. A small one, such as a quiet log rolls by time, is left to the next checkpoint.
+    pub fn note_roll(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, size_bytes: u64) {
+        if size_bytes >= self.step_bytes {
+            self.send(log, file, SegmentState::Rolled);
+        }
+    }
+
+    #[cold]
+    fn send(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, state: SegmentState) {
+        (self.send)(BacklogEntry { log: Arc::downgrade(log), file: Arc::downgrade(file), state });
+    }
+}
+
+/// A segment's data file. It keeps neither the file nor its log open.
+#[derive(Debug)]
+pub struct BacklogEntry {
+    log: Weak<LogStatus>,
+    file: Weak<FileHandle>,
+    state: SegmentState,
+}
+
+/// In ascending order of urgency.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum SegmentState {
+    Active,
+    Rolled,
+}
+
+/// The segments that count towards a directory's limit of unsynced data.
+#[derive(Debug)]
+pub struct Backlog {
+    limit_bytes: u64,
+    step_bytes: u64,
+    /// At most one for each file.
+    entries: Vec<BacklogEntry>,
+}
+
+impl Backlog {
+    /// Creates an empty backlog. [`crate::LogDir::report_backlog`] provides its entries.
+    pub fn new(limit_bytes: u64) -> Self {
+        let step_bytes = (limit_bytes / STEPS_PER_LIMIT).next_power_of_two();
+        Self { limit_bytes, step_bytes, entries: Vec::new() }
+    }
+
+    pub fn add(&mut self, entry: BacklogEntry) {
+        match self.entries.iter_mut().find(|known| known.file.ptr_eq(&entry.file)) {
+            Some(known) => *known = entry,
+            None => self.entries.push(entry),
+        }
+    }
+
+    /// Removes and returns the next sync that is due: that of a rolled segment, or else, if the segments exceed the
+    /// limit together, that of the one with the most unsynced data.
+    pub fn take_due(&mut self) -> Option<PacedSync> {
+        let mut syncs = Vec::with_capacity(self.entries.len());
+        self.entries.retain(|entry| entry.sync(self.step_bytes).map(|sync| syncs.push(sync)).is_some());
+        let is_over_limit = syncs.iter().map(|sync| sync.bytes).sum::<u64>() > self.limit_bytes;
+        let first = (0..syncs.len()).max_by_key(|at| (self.entries[*at].state, syncs[*at].bytes))?;
+        if !is_over_limit && self.entries[first].state == SegmentState::Active {
+            return None;
+        }
+        self.entries.swap_remove(first);
+        Some(syncs.swap_remove(first))
+    }
+}
+
+impl BacklogEntry {
+    /// Returns `None` if the segment no longer counts, because it has been synced or deleted, or its log is offline.
+    fn sync(&self, step_bytes: u64) -> Option<PacedSync> {
+        let (log, file) = (self.log.upgrade()?, self.file.upgrade()?);
+        let bytes = file.unsynced_bytes();
+        let bytes_min = if self.state == SegmentState::Rolled { 1 } else { step_bytes };
+        (bytes >= bytes_min && !log.is_offline()).then_some(PacedSync { log, file, bytes })
+    }
+}
+
+/// The sync of one segment's data.
+#[derive(Debug)]
+#[must_use]
+pub struct PacedSync {
+    log: Arc<LogStatus>,
+    file: Arc<FileHandle>,
+    /// The unsynced bytes when the segment was chosen.
+    bytes: u64,
+}
+
+impl PacedSync {
+    /// Blocks until the data is on stable storage. After an error the log is offline, and every later sync of the file
+    /// fails.
+    pub fn run(self) -> Result<(), StorageError> {
+        let synced = self.file.sync_if_dirty().during("sync", || self.file.path());
+        synced.inspect_err(|error| self.log.go_offline(error))
+    }
+}
