@@ -25,6 +25,7 @@ pub(crate) mod loader;
 mod lost_end;
 mod maintenance;
 mod outdated;
+mod preallocation;
 mod recover;
 mod reindex;
 pub(crate) mod replacement_marker;

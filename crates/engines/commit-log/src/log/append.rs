@@ -17,11 +17,6 @@ use crate::scan::read_marker;
 
 /// How many slices one vectored write takes (two per batch).
 const SLICES_PER_WRITE: usize = 128;
-/// Space is reserved ahead of appends of at least this size: it saves them a third of the file system's work, which is
-/// done block by block otherwise.
-const ALLOCATE_FOR_BYTES_MIN: u64 = 8 << 10;
-/// How far ahead; without `preallocate` never more than a quarter of what the segment holds.
-const ALLOCATE_AHEAD_BYTES_MAX: u64 = 4 << 20;
 
 /// The position that an accepted batch will have in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -359,10 +354,9 @@ impl Log {
             "{}: append does not start at the segment's end",
             self.partition()
         );
-        if end > self.allocated_to && (self.config.preallocate || end - start >= ALLOCATE_FOR_BYTES_MIN) {
-            let room = u64::from(self.config.segment_bytes).saturating_sub(end);
-            let wanted = if self.config.preallocate { ALLOCATE_AHEAD_BYTES_MAX } else { end / 4 };
-            let until = end + wanted.min(ALLOCATE_AHEAD_BYTES_MAX).min(room);
+        if end > self.allocated_to
+            && let Some(until) = super::preallocation::reserved_end(&self.config, start, end)
+        {
             file.allocate(start, until - start);
             self.allocated_to = until;
         }
@@ -413,8 +407,8 @@ fn write_at<const SLICES: usize>(
 ) -> io::Result<u64> {
     let mut slices = [IoSlice::new(&[]); SLICES];
     for batches in batches.chunks(SLICES / 2) {
-        for (pair, batch) in slices.chunks_exact_mut(2).zip(batches) {
-            (pair[0], pair[1]) = (IoSlice::new(&batch.head), IoSlice::new(&batch.body));
+        for (pair, batch) in slices.as_chunks_mut().0.iter_mut().zip(batches) {
+            *pair = [IoSlice::new(&batch.head), IoSlice::new(&batch.body)];
         }
         file.write_all_vectored_at(&slices[..2 * batches.len()], position)?;
         position += batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
