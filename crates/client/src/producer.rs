@@ -570,7 +570,7 @@ impl Shared {
 
     /// Counts a batch that waits to be sent together with others. Returns `false` once enough are waiting.
     fn gather(&self) -> bool {
-        self.gather_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()
+        self.gather_left.try_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()
     }
 
     /// Compresses a full batch on the thread that filled it, while the sender compresses earlier ones. Returns whether

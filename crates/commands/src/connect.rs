@@ -153,7 +153,7 @@ impl Options {
         let has_address = given.iter().any(|(name, _)| is_address(name))
             || files.pairs.iter().any(|(name, _)| is_address(name));
         let addresses = match (&self.bootstrap, &self.bootstrap_controller) {
-            (None, None) => [Some(&self.bootstrap_default).filter(|_| !has_address), None],
+            (None, None) => [(!has_address).then_some(&self.bootstrap_default), None],
             (servers, controllers) => [servers.as_ref(), controllers.as_ref()],
         };
         if addresses != [None, None] {

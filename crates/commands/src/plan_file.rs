@@ -49,7 +49,7 @@ pub fn entries(text: &str, only_group: Option<&str>) -> Result<Vec<Entry>, Inval
         Ok(entries) => return Ok(entries),
         Err(error) => error,
     };
-    for delimiter in [b';', b'\t'] {
+    for delimiter in *b";\t" {
         match with(delimiter) {
             Ok(entries) => return Ok(entries),
             // The file's own delimiter gets furthest.

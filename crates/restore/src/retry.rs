@@ -66,7 +66,7 @@ impl RetryingStore {
             }
             let now = self.created.elapsed().as_secs();
             let advance = |next| (next <= now).then_some(now + REPORT_INTERVAL_S);
-            if self.next_report_s.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance).is_ok() {
+            if self.next_report_s.try_update(Ordering::Relaxed, Ordering::Relaxed, advance).is_ok() {
                 (self.report)(&error, left);
             }
             sleep(backoff.min(left)).await;

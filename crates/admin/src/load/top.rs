@@ -156,7 +156,7 @@ impl TopSample {
         for (broker, response) in &self.reports.responses {
             for (of, replica, rates) in replicas(response, earlier.reports.until(*broker, response)) {
                 let known = rows.entry(of).or_insert_with_key(|of| row(of, None));
-                known.leader = Some(*broker).filter(|_| replica.is_leader).or(known.leader);
+                known.leader = replica.is_leader.then_some(*broker).or(known.leader);
                 known.size_bytes = known.size_bytes.max(Some(replica.size_bytes));
                 known.rates = known.rates.plus(rates);
             }

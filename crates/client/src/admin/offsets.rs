@@ -139,7 +139,7 @@ impl Admin {
                     leader_epoch: LeaderEpoch(partition.leader_epoch),
                 };
                 let offset =
-                    checked(partition.error_code).map(|()| Some(offset).filter(|_| partition.offset >= 0));
+                    checked(partition.error_code).map(|()| (partition.offset >= 0).then_some(offset));
                 found.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), offset);
             }
         }

@@ -55,7 +55,7 @@ impl Memory {
     /// Returns a buffer with capacity for `bytes`, or `None` if that would exceed the limit.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Buffer> {
         let charge = bytes.max(self.batch_bytes);
-        let taken = self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, |used| {
+        let taken = self.used.try_update(Ordering::AcqRel, Ordering::Acquire, |used| {
             (used + charge <= self.bytes_max || used == 0).then_some(used + charge)
         });
         let used = taken.ok()? + charge;

@@ -147,7 +147,7 @@ fn quorum(view: &QuorumView) -> Table {
             Cell::text(replica.replica_id),
             Cell::badge(role.name(), if role == Role::Leader { Tone::Info } else { Tone::Neutral }),
             Cell::count(Some(replica.log_end_offset).filter(|offset| *offset >= 0)),
-            Cell::count(Some(view.lag(replica)).filter(|_| replica.log_end_offset >= 0)),
+            Cell::count((replica.log_end_offset >= 0).then(|| view.lag(replica))),
             Cell::number(view.lag_ms(replica), ago),
         ]
     });

@@ -71,7 +71,7 @@ pub fn build_with_keys(first_key: u64, records: usize) -> Bytes {
 
 /// Fills a value with pseudo-random letters and digits, and advances the generator's state.
 pub fn fill(value: &mut [u8], state: &mut u64) {
-    for pair in value.chunks_exact_mut(2) {
+    for pair in value.as_chunks_mut::<2>().0 {
         *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         pair[0] = b'a' + (*state >> 60) as u8;
         pair[1] = b'0' + (*state >> 58) as u8 % 4;

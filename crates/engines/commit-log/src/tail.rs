@@ -125,7 +125,7 @@ impl Tail {
     fn grow(&mut self) {
         let more = self.wanted_bytes - self.ring.capacity();
         let charge = |used: usize| Some(used + more).filter(|total| *total <= self.budget.limit);
-        match self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge) {
+        match self.budget.used.try_update(Ordering::Relaxed, Ordering::Relaxed, charge) {
             Ok(_) => self.ring.grow(self.wanted_bytes),
             Err(_) => self.wanted_bytes = self.ring.capacity(),
         }

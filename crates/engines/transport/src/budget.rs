@@ -69,7 +69,7 @@ impl Budget {
     fn try_charge(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.available_bytes
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |available| {
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |available| {
                 (available > 0).then(|| available - bytes)
             })
             .ok()
@@ -117,7 +117,7 @@ impl Charge {
         let added = self.missing(bytes);
         let take = |available: i64| (available >= added).then(|| available - added);
         let fits = added == 0
-            || self.budget.available_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
+            || self.budget.available_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
         if fits {
             self.bytes += added;
         }

@@ -167,7 +167,7 @@ impl Captures {
 
     /// Returns the bytes of a group, if it exists and took part in the match.
     pub fn group(&self, number: usize) -> Option<Range<usize>> {
-        let &[start, end] = self.0.chunks_exact(2).nth(number)? else { return None };
+        let &[start, end] = self.0.as_chunks().0.get(number)?;
         (start <= end && end != UNSET).then_some(start..end)
     }
 }

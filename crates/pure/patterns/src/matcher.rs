@@ -5,7 +5,7 @@
 
 use ottla_budget::{Budget, OverBudget};
 use regex_automata::util::look::{Look, LookMatcher};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::program::{Class, Inner, Instruction, NO_ROW, Program, UNBOUNDED};
 
@@ -50,8 +50,8 @@ pub struct Matcher<'a> {
     text: &'a str,
     extent: Extent,
     budget: &'a Budget,
-    slots: SmallVec<[usize; 16]>,
-    stack: SmallVec<[Frame; 16]>,
+    slots: SmallVec<usize, 16>,
+    stack: SmallVec<Frame, 16>,
     /// A bit for each row and position, once the match has taken longer than clearing them does.
     visited: Vec<u64>,
     ticks_uncharged: u64,
@@ -66,7 +66,8 @@ impl<'a> Matcher<'a> {
         budget: &'a Budget,
     ) -> Result<Self, OverBudget> {
         budget.allocate(program.slots * size_of::<usize>())?;
-        let (slots, stack, visited) = (smallvec![UNSET; program.slots], SmallVec::new(), Vec::new());
+        let (slots, stack, visited) =
+            (std::iter::repeat_n(UNSET, program.slots).collect(), SmallVec::new(), Vec::new());
         Ok(Self {
             program,
             text,

@@ -35,6 +35,10 @@ pub mod wire;
 #[doc(hidden)]
 pub mod internals;
 
+// Only a test and a benchmark use these, but a development dependency cannot be optional.
+#[cfg(feature = "other-codecs")]
+use {kafka_protocol as _, kafka_wire as _, kafka_wire_core as _};
+
 pub use api_key::{ApiKey, Listener, Request};
 pub use fetch_encoder::{FetchEncoder, FetchedRecords};
 pub use frame::{

@@ -146,7 +146,7 @@ fn add_session(tree: &mut Tree, id: i64, timeout_ms: i32) {
     const SECRET: u64 = 0xB341_5C00;
     let mut state = id.cast_unsigned() ^ SECRET ^ MULTIPLIER;
     let mut password = [0; PASSWORD_BYTES];
-    for bytes in password.chunks_exact_mut(4) {
+    for bytes in password.as_chunks_mut::<4>().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(11);
         bytes.copy_from_slice(&state.to_le_bytes()[2..6]);
     }

@@ -48,7 +48,7 @@ impl Stepped {
         };
         let Prepared { mut thread, controller, metadata, .. } = prepare(options, surroundings)?;
         let (syncer, syncs) = Syncer::by_hand();
-        thread.syncer = Some(syncer).filter(|_| options.config.roles.controller);
+        thread.syncer = options.config.roles.controller.then_some(syncer);
         Ok(Self { thread, controller, metadata, inbox: sender, requests, background, syncs })
     }
 

@@ -70,7 +70,7 @@ impl Workload {
         let mut state = 1u64;
         let mut payload = |_| {
             let mut value = vec![0; self.record_bytes];
-            for pair in value.chunks_exact_mut(2) {
+            for pair in value.as_chunks_mut::<2>().0 {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                 pair[0] = b'a' + (state >> 60) as u8;
                 pair[1] = b'0' + (state >> 58) as u8 % 4;

@@ -32,7 +32,7 @@
         <dependency>
           <groupId>com.fasterxml.jackson.core</groupId>
           <artifactId>jackson-annotations</artifactId>
-          <version>2.22</version>
+          <version>2.23</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
@@ -42,12 +42,12 @@
         <dependency>
           <groupId>org.apache.hadoop</groupId>
           <artifactId>hadoop-client-api</artifactId>
-          <version>3.4.2</version>
+          <version>3.5.0</version>
         </dependency>
         <dependency>
           <groupId>org.apache.hadoop</groupId>
           <artifactId>hadoop-client-runtime</artifactId>
-          <version>3.4.2</version>
+          <version>3.5.0</version>
         </dependency>
       </dependencies>
     </profile>

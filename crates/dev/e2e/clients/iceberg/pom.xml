@@ -23,7 +23,7 @@
         <dependency>
           <groupId>org.eclipse.jetty</groupId>
           <artifactId>jetty-servlet</artifactId>
-          <version>11.0.24</version>
+          <version>11.0.26</version>
         </dependency>
       </dependencies>
     </profile>

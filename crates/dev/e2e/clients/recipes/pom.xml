@@ -24,7 +24,7 @@
         <dependency>
           <groupId>com.github.spotbugs</groupId>
           <artifactId>spotbugs-annotations</artifactId>
-          <version>4.8.6</version>
+          <version>4.10.5</version>
         </dependency>
       </dependencies>
     </profile>

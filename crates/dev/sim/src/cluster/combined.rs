@@ -90,7 +90,7 @@ pub fn run(plan: &Plan, seconds: u64, planted_bug: Option<PlantedBug>) -> Result
 /// Creates the topics, and starts the clients.
 async fn set_up(mut session: Session) {
     let plan = session.state().plan.clone();
-    let passing = Some((PASSING_TOPIC, TOPIC, 1)).filter(|_| plan.has(Part::Topics));
+    let passing = plan.has(Part::Topics).then_some((PASSING_TOPIC, TOPIC, 1));
     for (topic, like, count) in
         [(TOPIC, TOPIC, INITIAL_PARTITIONS), (SECOND_TOPIC, SECOND_TOPIC, 1)].into_iter().chain(passing)
     {

@@ -27,7 +27,7 @@ pub const CLIENTS: &[Prerequisite] = &[
     Program("openssl"),
     Program("mvn"),
     Probe("Python 3 with venv", "python3 -c 'import ensurepip'"),
-    Probe("Go 1.26 or later", "go -C crates/dev/e2e/clients/go list -m"),
+    Probe("Go 1.27 or later", "go -C crates/dev/e2e/clients/go list -m"),
     Program("node"),
     Program("npm"),
     Program("tsc"),

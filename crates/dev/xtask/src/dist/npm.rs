@@ -18,7 +18,7 @@ pub fn build(contents: &Contents) -> Result<Vec<(String, Vec<u8>)>> {
     let (version, (_, cpu)) = (&contents.version, own.context("npm has no name for this architecture")?);
     let platform_name = platform_package(cpu);
     let native = json!({"os": ["linux"], "cpu": [cpu], "preferUnplugged": true});
-    let module = |bin: &str| json!({"name": "ottla", "main": "index.js", "types": "index.d.ts", "bin": {"ottla": bin}, "engines": {"node": ">=18"}});
+    let module = |bin: &str| json!({"name": "ottla", "main": "index.js", "types": "index.d.ts", "bin": {"ottla": bin}, "engines": {"node": ">=26"}});
     // A registry takes one such package per version, so it must be the same on every platform.
     let platforms = Value::from_iter(CPUS.map(|(_, cpu)| (platform_package(cpu), version.as_str())));
     let dependencies = json!({"optionalDependencies": platforms});

@@ -26,7 +26,7 @@ pub fn build(contents: &Contents) -> Result<(String, Vec<u8>)> {
     tree.file("ottla_testing.py", source("testing/python/ottla_testing.py")?);
     let metadata = format!(
         "Metadata-Version: 2.4\nName: ottla\nVersion: {version}\nSummary: {SUMMARY}\nLicense-Expression: Apache-2.0\n\
-         License-File: LICENSE\nLicense-File: THIRD-PARTY-LICENSES\nRequires-Python: >=3.9\n\
+         License-File: LICENSE\nLicense-File: THIRD-PARTY-LICENSES\nRequires-Python: >=3.14\n\
          Description-Content-Type: text/markdown\n\n"
     );
     tree.file(

@@ -141,7 +141,9 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError
         return Err(SnapshotError::Crc);
     }
     head.0
-        .chunks_exact(ENTRY_BYTES)
+        .as_chunks::<ENTRY_BYTES>()
+        .0
+        .iter()
         .map(|entry| {
             let mut fields = Fields(entry);
             Ok(SnapshotEntry {

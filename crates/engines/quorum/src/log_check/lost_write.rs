@@ -29,7 +29,7 @@ pub fn explains(damaged: &[u8], position: u64, file_len: u64, base_offset: Offse
     if is_zero(head) && (head.len() >= LOG_OVERHEAD_BYTES || !is_zero(&expected[..head.len().min(8)])) {
         return true;
     }
-    if later.chunks_exact(SECTOR_BYTES).any(is_zero) {
+    if later.as_chunks::<SECTOR_BYTES>().0.iter().any(|sector| is_zero(sector)) {
         return true;
     }
     let header = match BatchHeader::parse(damaged) {

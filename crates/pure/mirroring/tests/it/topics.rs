@@ -146,7 +146,7 @@ fn state_advances_when_all_leaders_are_done_and_only_an_alignment_needs_the_sour
         world.local().partitions.pop();
         assert_eq!(next_state(&world), Some(next));
         world.source = None;
-        assert_eq!(next_state(&world), Some(next).filter(|_| state == "STOPPING"));
+        assert_eq!(next_state(&world), (state == "STOPPING").then_some(next));
     }
     let mut world = World::new("LOG_ALIGNMENT");
     (world.report().is_step_done, world.remote().id) = (true, Some(id(OTHER_ID)));

@@ -245,10 +245,7 @@ impl Decoder {
         let enclosing_bytes = self.enclosing_bytes;
         let mut elements = Vec::with_capacity(count.min(RESERVED_BYTES_MAX / size_of::<T>().max(1)));
         while elements.len() < count {
-            match T::read(self, version) {
-                Ok(element) => elements.push(element),
-                Err(error) => return Err(error),
-            }
+            elements.push(T::read(self, version)?);
             self.enclosing_bytes = enclosing_bytes;
         }
         Ok(elements)

@@ -141,7 +141,7 @@ const JAVAS_LZ4: [(i32, usize, u32); 17] = [
 fn lz4_frames_are_those_of_java_at_every_level() {
     let mut data = vec![0; 150_000];
     let mut state = 1u64;
-    for pair in data.chunks_exact_mut(2) {
+    for pair in data.as_chunks_mut::<2>().0 {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         pair.copy_from_slice(&[b'a' + (state >> 60) as u8, b'0' + (state >> 58) as u8 % 4]);
     }

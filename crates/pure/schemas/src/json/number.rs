@@ -132,7 +132,7 @@ impl<'a> Number<'a> {
         let point = self.point();
         out.extend(self.is_negative.then_some(b'-'));
         if self.exponent > ZEROS_MAX || point < -ZEROS_MAX {
-            out.extend(self.digits().chain([b'e']).chain(self.exponent.to_string().bytes()));
+            out.extend(self.digits().chain(*b"e").chain(self.exponent.to_string().bytes()));
         } else if self.digit_count() == 0 {
             out.push(b'0');
         } else if point <= 0 {

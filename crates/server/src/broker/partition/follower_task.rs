@@ -33,7 +33,7 @@ pub struct Replicated {
     /// The leader epoch in which the fetch was sent.
     pub epoch: LeaderEpoch,
     /// Batches whose checksums have been verified.
-    pub batches: SmallVec<[Batch; 1]>,
+    pub batches: SmallVec<Batch, 1>,
     pub high_watermark: Offset,
     pub log_start: Offset,
 }

@@ -50,7 +50,7 @@ pub trait ShardedPartition: Send + 'static {
 
 /// The wake-ups that a thread owes for the work that it has run in shards. Dropping it delivers them.
 #[derive(Default)]
-pub(super) struct WakeUps(SmallVec<[Waker; 1]>);
+pub(super) struct WakeUps(SmallVec<Waker, 1>);
 
 impl WakeUps {
     fn add(&mut self, waker: &Waker) {

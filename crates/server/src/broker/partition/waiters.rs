@@ -36,7 +36,7 @@ struct Changes {
     /// The value of `bytes` that a task is waiting for.
     awaited: Option<u64>,
     /// The waiting task, and any whose fetch it has overtaken.
-    wakers: SmallVec<[Waker; 1]>,
+    wakers: SmallVec<Waker, 1>,
 }
 
 /// A change of a partition, by its effect on a waiting fetch.

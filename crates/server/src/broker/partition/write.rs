@@ -62,7 +62,7 @@ impl PartitionHandle {
 
 /// The shards in which a caller has queued work.
 #[derive(Default)]
-pub struct ShardSet(SmallVec<[Arc<Shard>; 8]>);
+pub struct ShardSet(SmallVec<Arc<Shard>, 8>);
 
 impl ShardSet {
     pub fn insert(&mut self, shard: &Arc<Shard>) {

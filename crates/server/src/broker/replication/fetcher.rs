@@ -581,7 +581,7 @@ async fn sleep_until(due: Option<Monotonic>) {
 
 /// Returns the complete batches of a response up to leader epoch `epoch`, with their checksums verified. Batches from a
 /// later epoch are fetched again once this follower has learned of that epoch.
-fn batches(records: Option<&Records>, epoch: LeaderEpoch) -> Result<SmallVec<[Batch; 1]>, BatchError> {
+fn batches(records: Option<&Records>, epoch: LeaderEpoch) -> Result<SmallVec<Batch, 1>, BatchError> {
     let mut rest = match records {
         Some(Records::Bytes(bytes)) => bytes.clone(),
         _ => Bytes::new(),

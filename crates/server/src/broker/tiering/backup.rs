@@ -96,7 +96,7 @@ impl Backup {
     }
 
     async fn beat(self: Arc<Self>, shared: Arc<Shared>, next_in: Duration) {
-        for sequence in 0.. {
+        for sequence in 0..i64::MAX {
             while !self.may_write(&shared) {
                 sleep(PAUSE).await;
             }

@@ -247,7 +247,7 @@ impl TieredReplica {
         }
         // Until its start is settled, a reader must wait instead of failing at a hole that may be none.
         let is_settled = !self.handle.view().is_start_assumed() || snapshot.tier.hole().is_none();
-        self.remote.set_tier(Some(snapshot.tier.clone()).filter(|_| is_settled));
+        self.remote.set_tier(is_settled.then(|| snapshot.tier.clone()));
         Ok(snapshot)
     }
 

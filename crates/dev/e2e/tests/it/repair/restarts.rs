@@ -160,10 +160,7 @@ pub fn coordinator() -> Result<()> {
             let admin = site.admin()?;
             (0..20).try_for_each(|group| {
                 let found = admin.committed_offsets(&format!("g{group}"))?.get(&read).map(|it| it.offset.0);
-                ensure!(
-                    found == Some(group).filter(|_| Some(group) != lost),
-                    "g{group} has the offset {found:?}"
-                );
+                ensure!(found == (Some(group) != lost).then_some(group), "g{group} has the offset {found:?}");
                 Ok(())
             })
         };

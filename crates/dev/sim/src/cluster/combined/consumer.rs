@@ -184,7 +184,7 @@ pub async fn list_offset(session: &mut Session, partition: Partition, timestamp:
             if timestamp == EARLIEST {
                 session.state().see_log_start(node, partition, found.offset);
             }
-            return Some(found.offset).filter(|_| !is_deposed(&session.state(), partition, epoch));
+            return (!is_deposed(&session.state(), partition, epoch)).then_some(found.offset);
         }
         Some(failed) => error_code(failed.error_code),
         None => ErrorCode::NetworkException,

@@ -69,9 +69,9 @@ pub struct PendingProduce<'a> {
     /// The deadline for replication.
     deadline: Monotonic,
     ticket: Arc<ProduceTicket>,
-    topics: SmallVec<[NamedTopic; 1]>,
+    topics: SmallVec<NamedTopic, 1>,
     /// The indexes of the partitions of all topics, in the order of the ticket's outcomes.
-    partitions: SmallVec<[i32; 16]>,
+    partitions: SmallVec<i32, 16>,
     /// What is left of [`UNTIMED_BYTES_MAX`].
     untimed_bytes: usize,
     shards: ShardSet,
