@@ -19,7 +19,8 @@ pub enum Error {
     /// A repetition would fail too, until an operator acts. The table stops.
     #[error("{0}")]
     Permanent(String),
-    /// The log has been truncated below the table's next offset. That holds until an adoption, whatever the log shows later.
+    /// The log has been truncated below the table's next offset. That holds until an adoption, whatever the log shows
+    /// later.
     #[error("{0}")]
     Diverged(String),
     /// A record is invalid, and the config demands a stop.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `config`, `error`, `system` | the file that users write; outages and permanent errors; the clock and randomness |
 //! | `files`, `catalog` | the stores behind a table's URLs; a directory or a REST catalog |
-//! | `data_file`, `rows`, `snapshots` | writing and reading Parquet; manifest lists, the merging of manifests, and expiry |
+//! | `data_file`, `rows`, `snapshots` | writing and reading Parquet; manifests, their merging, and expiry |
 //! | `memory`, `table` | `iceberg.buffer.bytes`; one table's uncommitted rows and files, and their commit |
 //! | `cluster`, `reader`, `decoder` | topics and offsets; a table's turn at a consumer; its records' schemas |
 //! | `position`, `last_rows` | where a table's rows end after another tool's rollback; whether a topic has those rows |

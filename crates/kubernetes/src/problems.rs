@@ -131,7 +131,8 @@ impl Problems {
         Ok(None)
     }
 
-    /// Returns whether a node's store lacks more than its predecessor's. If that was down, it had the store of `others`.
+    /// Returns whether a node's store lacks more than its predecessor's. If that was down, it had the store of
+    /// `others`.
     fn has_worse_store(&self, job: &Job, node: NodeId, others: &[&NodeId]) -> Result<bool> {
         let recorded = job.recall(&store_key(node))?.as_deref().and_then(StoreState::parse);
         let before = recorded.as_ref().or_else(|| others.iter().find_map(|id| self.stores.get(id)));

@@ -33,7 +33,7 @@ impl NodeRegistry {
 
     /// Returns the services. They must start before those that use this registry.
     ///
-    /// The reader of the topic is a service of its own, because schema validation needs it even if no caller can log in.
+    /// The reader of the topic is a service of its own, because schema validation needs it even if nobody can log in.
     pub fn services(&self, config: &ServerConfig) -> Vec<Service> {
         let slot = Arc::clone(&self.topic);
         let reader = Service::new("reader of schemas", move |context| {

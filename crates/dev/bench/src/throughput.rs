@@ -1,4 +1,4 @@
-//! The produce and fetch cells: CPU time, rate and latency at full speed, and latency at a rate that Apache Kafka holds.
+//! The produce and fetch cells: CPU time, rate and latency at full speed, and latency at a rate that Kafka holds.
 
 use anyhow::Result;
 use ottla_record::Codec;

@@ -43,8 +43,8 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
 
 /// Returns the oldest snapshots of this writer that together take `bytes` of the metadata, whatever their retention.
 ///
-/// As in [`expired_snapshots`], they are ancestors of a branch or a tag that none names. The newest on `main` stays too,
-/// because it shows where the table's rows end.
+/// As in [`expired_snapshots`], they are ancestors of a branch or a tag that none names. The newest on `main` stays
+/// too, because it shows where the table's rows end.
 pub fn excess_snapshots(table: &TableMetadata, bytes: usize) -> BTreeSet<i64> {
     if bytes == 0 || shares_files(table) {
         return BTreeSet::new();

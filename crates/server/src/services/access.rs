@@ -182,7 +182,8 @@ pub fn as_opened(config: &ServerConfig, layers: &Layers, listeners: &[Endpoint])
 }
 
 impl ClientAccess {
-    /// Returns the access to the chosen listener, or why the node has none. `bound` has the addresses of the Kafka listeners.
+    /// Returns the access to the chosen listener, or why the node has none. `bound` has the addresses of the Kafka
+    /// listeners.
     pub fn new(
         config: &ServerConfig,
         bound: &[(String, SocketAddr)],

@@ -1,8 +1,8 @@
 //! Finds the segments that the catalog lists and the store lacks, by listing a partition's folder.
 //!
-//! Every replica does that after each pass of its scrub and on request, because brokers may have different stores during
-//! a roll. A leader also does it on a suspicion. A replica repeats it for as long as it reports a segment. A listing that
-//! fails, or that is not of the confirmed store, changes nothing.
+//! Every replica does that after each pass of its scrub and on request, because brokers may have different stores
+//! during a roll. A leader also does it on a suspicion. A replica repeats it for as long as it reports a segment. A
+//! listing that fails, or that is not of the confirmed store, changes nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
