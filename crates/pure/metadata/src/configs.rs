@@ -126,7 +126,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 63),
+            (&broker::OTTLA_BROKER[..], 64),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 20),
             (&group::GROUP[..], 27),
