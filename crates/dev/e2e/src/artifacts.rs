@@ -242,6 +242,13 @@ pub fn iceberg_readers() -> Result<(PathBuf, String)> {
     Ok((programs, maven_jars("clients/iceberg/pom.xml", "iceberg-spark")?))
 }
 
+/// Returns the home of Debian's Java 17. Spark 4.1, the latest release that Iceberg supports, does not run on Java 25.
+pub fn spark_java_home() -> Result<PathBuf> {
+    let homes = ["amd64", "arm64"].map(|it| PathBuf::from(format!("/usr/lib/jvm/java-17-openjdk-{it}")));
+    let home = homes.into_iter().find(|home| home.join("bin/java").is_file());
+    home.context("Spark needs Java 17; install openjdk-17-jre-headless")
+}
+
 /// Returns the class path for `RestCatalog`, which serves Apache Iceberg's own implementation.
 pub fn iceberg_catalog() -> Result<String> {
     tier::require(Need::Iceberg)?;

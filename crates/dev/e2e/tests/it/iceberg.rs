@@ -63,7 +63,7 @@ fn run(implementation: Implementation, arguments: &str) -> Result<()> {
     let (registry, home) = (Standalone::start("registry", &node)?, tempfile::tempdir()?);
     let mut python = process::bound(&programs.join("python").to_string_lossy());
     python.arg("-B").arg(artifacts::crate_dir().join("clients/iceberg/main.py")).args(arguments.split(' '));
-    python.current_dir(home.path()).env("HOME", home.path());
+    python.current_dir(home.path()).env("HOME", home.path()).env("JAVA_HOME", artifacts::spark_java_home()?);
     python.env("OTTLA_BIN", artifacts::ottla_binary()?.canonicalize()?).envs([
         ("OTTLA_BOOTSTRAP", &*node.bootstrap()),
         ("REGISTRY_URL", &registry.url),

@@ -51,7 +51,7 @@ fn go() -> Result<()> {
 
 fn node() -> Result<()> {
     let home = artifacts::node_wrapper()?.display().to_string();
-    run("node", "node", &["--test", &home], "# pass 5")
+    run("node", "node", &["--test", "--test-reporter=tap", &home], "# pass 5")
 }
 
 /// A broker must exit and delete its data when its test is killed and cannot stop it.

@@ -78,7 +78,7 @@ pub fn npm() -> Result<()> {
     packages()?;
     let tests = format!(
         "sed 's|./index.js|ottla|' $WRAPPERS/node/index.test.js > index.test.js; node_modules/.bin/ottla -V
-         NODE_PATH={}/node_modules node --test-name-pattern '^(records|a broker)' index.test.js",
+         NODE_PATH={}/node_modules node --test-reporter=tap --test-name-pattern '^(records|a broker)' index.test.js",
         artifacts::node_wrapper()?.display()
     );
     let install = |files: &str| {
