@@ -41,22 +41,25 @@ impl BacklogSender {
         written_bytes: u64,
         unsynced_bytes: u64,
     ) {
-        let changed_bits = unsynced_bytes.saturating_sub(written_bytes) ^ unsynced_bytes;
-        if changed_bits >= self.step_bytes {
-            self.send(log, file, SegmentState::Active);
+        let whole_steps = |bytes: u64| bytes & !(self.step_bytes - 1);
+        let completed_bytes =
+            whole_steps(unsynced_bytes) - whole_steps(unsynced_bytes.saturating_sub(written_bytes));
+        if completed_bytes > 0 {
+            self.send(log, file, SegmentState::Active, completed_bytes);
         }
     }
 
     /// Reports a rolled segment. A small one, such as a quiet log rolls by time, is left to the next checkpoint.
     pub fn note_roll(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, size_bytes: u64) {
         if size_bytes >= self.step_bytes {
-            self.send(log, file, SegmentState::Rolled);
+            self.send(log, file, SegmentState::Rolled, 0);
         }
     }
 
     #[cold]
-    fn send(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, state: SegmentState) {
-        (self.send)(BacklogEntry { log: Arc::downgrade(log), file: Arc::downgrade(file), state });
+    fn send(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, state: SegmentState, appended_bytes: u64) {
+        let (log, file) = (Arc::downgrade(log), Arc::downgrade(file));
+        (self.send)(BacklogEntry { log, file, state, appended_bytes });
     }
 }
 
@@ -66,6 +69,7 @@ pub struct BacklogEntry {
     log: Weak<LogStatus>,
     file: Weak<FileHandle>,
     state: SegmentState,
+    appended_bytes: u64,
 }
 
 /// In ascending order of urgency.
@@ -114,6 +118,11 @@ impl Backlog {
 }
 
 impl BacklogEntry {
+    /// Returns how much has been appended to the segment since its previous entry or sync, in whole steps.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes
+    }
+
     /// Returns `None` if the segment no longer counts, because it has been synced or deleted, or its log is offline.
     fn sync(&self, step_bytes: u64) -> Option<PacedSync> {
         let (log, file) = (self.log.upgrade()?, self.file.upgrade()?);
@@ -129,11 +138,15 @@ impl BacklogEntry {
 pub struct PacedSync {
     log: Arc<LogStatus>,
     file: Arc<FileHandle>,
-    /// The unsynced bytes when the segment was chosen.
     bytes: u64,
 }
 
 impl PacedSync {
+    /// Returns the unsynced bytes when the segment was chosen.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Blocks until the data is on stable storage. After an error the log is offline, and every later sync of the file
     /// fails.
     pub fn run(self) -> Result<(), StorageError> {

@@ -1,6 +1,7 @@
 //! The broker's log directories: failures, full disks, moves between them, and the background work on their logs.
 
 mod assignments;
+mod checkpoints;
 mod cleaner;
 mod maintenance;
 pub(crate) mod moves;
@@ -11,8 +12,9 @@ mod scrub;
 mod states;
 pub(crate) mod withdrawals;
 
+pub use checkpoints::{checkpoint, checkpoint_all};
 pub use cleaner::Cleaner;
-pub use maintenance::{Maintenance, TICK, checkpoint, checkpoint_all, watch};
+pub use maintenance::{Maintenance, TICK, watch};
 pub use moves::{LogDirMoves, LogReplacer, Move, sync};
 pub use paced_syncs::PacedSyncs;
 pub use removal::{remove, remove_later};

@@ -7,6 +7,8 @@ use crate::config::LogConfig;
 const WRITE_BYTES_MIN: u64 = 8 << 10;
 /// How far ahead; without `preallocate` never more than a quarter of what the segment holds.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
+/// A smaller segment would reserve space every few appends, and each call can wait for the disk.
+const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 
 /// Returns the position up to which space is reserved before a write from `start` to `end`, if any is.
 ///
@@ -15,7 +17,7 @@ const AHEAD_BYTES_MAX: u64 = 4 << 20;
 pub(super) fn reserved_end(config: &LogConfig, start: u64, end: u64) -> Option<u64> {
     let ahead_bytes = match config.preallocate {
         true => AHEAD_BYTES_MAX,
-        false if end - start >= WRITE_BYTES_MIN => AHEAD_BYTES_MAX.min(end / 4),
+        false if end - start >= WRITE_BYTES_MIN && end >= SEGMENT_BYTES_MIN => AHEAD_BYTES_MAX.min(end / 4),
         false => return None,
     };
     let filled_bytes = u64::from(config.segment_bytes.saturating_sub(config.max_message_bytes));
@@ -37,6 +39,7 @@ mod tests {
         assert_eq!(reserved_end(&config(false), 3 * MIB, 4 * MIB), Some(5 * MIB));
         assert_eq!(reserved_end(&config(false), 39 * MIB, 40 * MIB), Some(44 * MIB));
         assert_eq!(reserved_end(&config(false), 4 * MIB - 100, 4 * MIB), None);
+        assert_eq!(reserved_end(&config(false), 2 * MIB, 3 * MIB), None);
         assert_eq!(reserved_end(&config(true), 0, 100), Some(4 * MIB + 100));
     }
 

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use ottla_commit_log::{ReindexJob, SyncKind};
+use ottla_commit_log::ReindexJob;
 use ottla_model::Uuid;
 use ottla_timers::Timer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::checkpoints::{CheckpointRound, checkpoint_all};
 use super::removal;
 use super::states::LogDirs;
 use super::withdrawals::Withdrawals;
@@ -28,8 +29,6 @@ use ottla_runtime::loops;
 pub const TICK: Duration = Duration::from_secs(1);
 /// The kernel has written back most data of this age, so syncing it is cheap.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
-/// The syncs in flight per directory. A file system combines concurrent syncs into one journal commit.
-const SYNCS_MAX: usize = 8;
 /// The segments of one log whose indexes are rebuilt in one tick, if that takes less than the tick.
 const REBUILDS_MAX: usize = 64;
 
@@ -46,6 +45,9 @@ pub struct Maintenance {
     high_watermarks: Schedule,
     dirty: Schedule,
     dirty_bytes_max: u64,
+    has_paced_syncs: bool,
+    /// The checkpoints that `dirty` has made due, until all are complete.
+    round: Option<CheckpointRound>,
 }
 
 /// The schedule of a periodic task.
@@ -88,6 +90,8 @@ impl Maintenance {
             high_watermarks: Schedule::every_ms(config.replication.high_watermark_checkpoint_interval_ms),
             dirty: Schedule::every_ms(SYNC_AFTER.as_millis() as i64),
             dirty_bytes_max: config.resources.dirty_bytes_max(),
+            has_paced_syncs: config.log_manager.backlog_bytes.is_some(),
+            round: None,
         }
     }
 
@@ -104,10 +108,11 @@ impl Maintenance {
             (self.retention.is_due(now), dir.dir.is_full(), self.partitions.table());
         // Dirty data is the data that recovery must scan after a crash.
         let dirty_bytes: u64 = table.partitions().map(|handle| handle.view().dirty_bytes()).sum();
-        let dirty = self.dirty.is_due(now) || dirty_bytes > self.dirty_bytes_max;
+        let is_too_dirty = dirty_bytes > self.dirty_bytes_max;
+        let begins_round = self.dirty.is_due(now) || is_too_dirty;
         let rebuilds = dir.dir.rebuilds_requested();
         let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
-        let (steady, mut unsynced) = (clock::steady(), Vec::new());
+        let (steady, mut flushed, mut in_round) = (clock::steady(), Vec::new(), Vec::new());
         for handle in table.partitions().filter(|handle| handle.dir_id == dir.id) {
             if retention || is_full {
                 apply_retention(handle);
@@ -116,11 +121,16 @@ impl Maintenance {
             view.expire_checks(steady);
             let is_flush_due =
                 (visits_all || retention || view.is_maintenance_due(steady)) && maintain(handle);
-            if (dirty || is_flush_due) && view.recovery_point() != view.log_end_offset() {
-                unsynced.push(handle);
+            if (begins_round || is_flush_due) && view.recovery_point() != view.log_end_offset() {
+                if is_flush_due { flushed.push(handle) } else { in_round.push(handle) }
             }
         }
-        checkpoint_all(&unsynced);
+        checkpoint_all(&flushed);
+        if begins_round {
+            self.round = Some(CheckpointRound::new(&in_round));
+        }
+        let is_urgent = is_too_dirty || !self.has_paced_syncs;
+        let ends_round = self.round.take_if(|round| round.advance(is_urgent)).is_some();
         if is_full {
             removal::remove(&dir.dir, &dir.dir.deleted_dirs());
             if let Err(error) = dir.dir.check_space() {
@@ -128,7 +138,7 @@ impl Maintenance {
             }
         }
         let (recovery_points, log_starts, high_watermarks) = (
-            self.recovery_points.is_due(now) || dirty,
+            self.recovery_points.is_due(now) || ends_round,
             self.log_starts.is_due(now) || retention,
             self.high_watermarks.is_due(now),
         );
@@ -180,23 +190,6 @@ fn apply_retention(handle: &Arc<PartitionHandle>) {
     handle.submit(|partition| {
         if let Err(error) = partition.log.apply_retention(clock::now()) {
             warn!(partition = %partition.handle.name, %error, "cannot apply retention");
-        }
-    });
-}
-
-/// Calls [`checkpoint`] for several logs at a time.
-pub fn checkpoint_all(handles: &[&Arc<PartitionHandle>]) {
-    loops::for_each_concurrently(handles, SYNCS_MAX, |handle| checkpoint(handle));
-}
-
-/// Syncs dirty data and advances the recovery point, so that recovery after a crash has little to scan. Blocks.
-pub fn checkpoint(handle: &Arc<PartitionHandle>) {
-    let _turn = handle.checkpoint_turn.lock();
-    let job = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint));
-    let Some(outcome) = job.flatten().map(|job| job.run()) else { return };
-    handle.run_blocking(move |partition| {
-        if let Err(error) = partition.log.complete_sync(outcome) {
-            warn!(partition = %partition.handle.name, %error, "cannot sync the log");
         }
     });
 }
