@@ -49,9 +49,10 @@ impl BacklogSender {
         }
     }
 
-    /// Reports a rolled segment. A small one, such as a quiet log rolls by time, is left to the next checkpoint.
-    pub fn note_roll(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, size_bytes: u64) {
-        if size_bytes >= self.step_bytes {
+    /// Reports a rolled segment. `full_bytes` is its size, if it is full. One that a quiet log has rolled by time is
+    /// left to the next checkpoint.
+    pub fn note_roll(&self, log: &Arc<LogStatus>, file: &Arc<FileHandle>, full_bytes: Option<u64>) {
+        if full_bytes.unwrap_or_else(|| file.unsynced_bytes()) >= self.step_bytes {
             self.send(log, file, SegmentState::Rolled, 0);
         }
     }

@@ -386,7 +386,8 @@ impl Log {
         self.publish_segments();
         self.activate(segment, base_offset)?;
         if let Some(backlog) = self.dir.backlog.get() {
-            backlog.note_roll(&self.shared, &old.log, old.size_bytes());
+            let is_full = old.size_bytes() > u64::from(self.config.segment_bytes) / 2;
+            backlog.note_roll(&self.shared, &old.log, is_full.then(|| old.size_bytes()));
         }
         // This comes last, because a snapshot at which no segment begins is evidence that the log was synced.
         self.write_snapshot()

@@ -20,7 +20,8 @@ pub(super) fn reserved_end(config: &LogConfig, start: u64, end: u64) -> Option<u
         false if end - start >= WRITE_BYTES_MIN && end >= SEGMENT_BYTES_MIN => AHEAD_BYTES_MAX.min(end / 4),
         false => return None,
     };
-    let filled_bytes = u64::from(config.segment_bytes.saturating_sub(config.max_message_bytes));
+    let unused_bytes = AHEAD_BYTES_MAX.min(config.max_message_bytes.into());
+    let filled_bytes = u64::from(config.segment_bytes).saturating_sub(unused_bytes);
     (end < filled_bytes).then(|| filled_bytes.min(end + ahead_bytes))
 }
 
@@ -49,5 +50,7 @@ mod tests {
             assert_eq!(reserved_end(&config, 61 * MIB, 62 * MIB), Some(63 * MIB));
             assert_eq!(reserved_end(&config, 62 * MIB, 63 * MIB), None);
         }
+        let large_batches = LogConfig { max_message_bytes: 100 << 20, ..config(true) };
+        assert_eq!(reserved_end(&large_batches, 57 * MIB, 58 * MIB), Some(60 * MIB));
     }
 }

@@ -94,6 +94,18 @@ fn rolled_segment_is_synced_below_the_limit() {
 }
 
 #[test]
+fn segment_that_a_quiet_log_rolls_by_time_is_left_to_the_checkpoint() {
+    let mut fixture = Fixture::new(1, LogConfig { segment_ms: 1000, ..config() });
+    fixture.write_kib(0, 10);
+    let outcome = fixture.logs[0].sync_job(SyncKind::Commit).unwrap().run();
+    fixture.logs[0].complete_sync(outcome).unwrap();
+    append(&mut fixture.logs[0], batch(1, 1, NOW.0));
+    append(&mut fixture.logs[0], batch(1, 1, NOW.0 + 2000));
+    assert!(fixture.disk.files().iter().any(|(path, ..)| *path == path_of("00000000000000000012.log")));
+    assert_eq!(fixture.drain(), 0);
+}
+
+#[test]
 fn failed_sync_takes_the_log_offline_and_is_not_repeated() {
     let mut fixture = Fixture::new(1, config());
     fixture.write_kib(0, 40);

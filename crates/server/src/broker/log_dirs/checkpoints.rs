@@ -1,7 +1,7 @@
 //! Checkpoints of logs, which advance their recovery points.
 //!
 //! Concurrent checkpoints fill the disk's queue, and appends then wait for their own small requests. So the periodic
-//! round takes one log at a time. It is spread over several ticks, and delays the directory's other tasks only briefly.
+//! round takes one log at a time. It is spread over several ticks, so that the directory's other tasks continue.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -108,8 +108,8 @@ impl Maintenance {
             (self.retention.is_due(now), dir.dir.is_full(), self.partitions.table());
         // Dirty data is the data that recovery must scan after a crash.
         let dirty_bytes: u64 = table.partitions().map(|handle| handle.view().dirty_bytes()).sum();
-        let is_too_dirty = dirty_bytes > self.dirty_bytes_max;
-        let begins_round = self.dirty.is_due(now) || is_too_dirty;
+        let begins_round =
+            self.round.is_none() && (self.dirty.is_due(now) || dirty_bytes > self.dirty_bytes_max);
         let rebuilds = dir.dir.rebuilds_requested();
         let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
         let (steady, mut flushed, mut in_round) = (clock::steady(), Vec::new(), Vec::new());
@@ -129,7 +129,9 @@ impl Maintenance {
         if begins_round {
             self.round = Some(CheckpointRound::new(&in_round));
         }
-        let is_urgent = is_too_dirty || !self.has_paced_syncs;
+        // Paced syncs have written most dirty data, unless it grows faster than a round reduces it.
+        let is_urgent =
+            !self.has_paced_syncs || dirty_bytes > self.dirty_bytes_max + self.dirty_bytes_max / 2;
         let ends_round = self.round.take_if(|round| round.advance(is_urgent)).is_some();
         if is_full {
             removal::remove(&dir.dir, &dir.dir.deleted_dirs());

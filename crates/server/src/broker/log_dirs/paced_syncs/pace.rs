@@ -3,10 +3,13 @@
 //! Above the disk's rate they cannot keep the backlog small, and only slow down a burst that the page cache would
 //! absorb. So they pause until the burst is over.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// A burst is over when the appends have fallen below this share of the disk's rate.
 const CALM_SHARE: f64 = 0.5;
+/// The windows from which the disk's rate is estimated.
+const RATES_MAX: usize = 9;
 
 /// What happened during one or more syncs.
 #[derive(Clone, Copy, Default, Debug)]
@@ -22,13 +25,13 @@ pub struct Pace {
     /// The syncs are judged whenever they have written this much.
     window_bytes: u64,
     window: Syncs,
-    /// The highest rate of any window, in bytes per second. A single stall of the disk does not lower it.
-    disk_rate: f64,
+    /// The rates of the latest windows, in bytes per second.
+    rates: VecDeque<f64>,
 }
 
 impl Pace {
     pub fn new(window_bytes: u64) -> Self {
-        Self { window_bytes, window: Syncs::default(), disk_rate: 0.0 }
+        Self { window_bytes, window: Syncs::default(), rates: VecDeque::new() }
     }
 
     /// Counts a sync, and returns whether the appends have outrun the latest ones.
@@ -40,13 +43,21 @@ impl Pace {
             return false;
         }
         let window = std::mem::take(&mut self.window);
-        self.disk_rate = self.disk_rate.max(window.synced_bytes as f64 / window.time.as_secs_f64());
+        self.rates.push_front(window.synced_bytes as f64 / window.time.as_secs_f64());
+        self.rates.truncate(RATES_MAX);
         window.appended_bytes > window.synced_bytes
     }
 
     /// Returns whether a burst is over, if this much was appended in `time`.
     pub fn is_calm(&self, appended_bytes: u64, time: Duration) -> bool {
-        appended_bytes as f64 <= CALM_SHARE * self.disk_rate * time.as_secs_f64()
+        appended_bytes as f64 <= CALM_SHARE * self.disk_rate() * time.as_secs_f64()
+    }
+
+    /// Returns the median rate. A stall of the disk makes a window slow, and the kernel's write-back makes one fast.
+    fn disk_rate(&self) -> f64 {
+        let mut rates = Vec::from_iter(self.rates.iter().copied());
+        rates.sort_by(f64::total_cmp);
+        rates.get(rates.len() / 2).copied().unwrap_or_default()
     }
 }
 
@@ -74,5 +85,14 @@ mod tests {
         assert!(pace.is_behind_after(sync(100, 250, 2000)));
         assert!(pace.is_calm(125, second));
         assert!(!pace.is_calm(600, second));
+    }
+
+    #[test]
+    fn sync_of_data_that_was_already_written_back_does_not_hide_a_burst() {
+        let mut pace = Pace::new(100);
+        assert!(pace.is_behind_after(sync(100, 200, 100)));
+        assert!(!pace.is_behind_after(sync(10_000, 20, 10)));
+        assert!(pace.is_behind_after(sync(100, 200, 100)));
+        assert!(!pace.is_calm(2000, Duration::from_secs(1)));
     }
 }
