@@ -4,12 +4,16 @@
 //! paced sync covers only a segment's data file, and moves no offset, so it needs no access to the log's owner. The
 //! next commit or checkpoint syncs the file again, and finds little to write.
 
+mod pace;
+
 use std::fmt;
 use std::sync::{Arc, Weak};
 
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileHandle;
 use crate::view::LogStatus;
+
+pub use pace::{Pace, SyncSample};
 
 /// A segment counts from this fraction of the limit. A smaller sync is not worth its fixed cost.
 const STEPS_PER_LIMIT: u64 = 32;

@@ -41,7 +41,7 @@ mod text_file;
 mod time_limit;
 mod view;
 
-pub use backlog::{Backlog, BacklogEntry, PacedSync};
+pub use backlog::{Backlog, BacklogEntry, Pace, PacedSync, SyncSample};
 pub use batch_run::{AbortedBatches, BatchRun};
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};

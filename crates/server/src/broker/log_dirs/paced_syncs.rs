@@ -3,21 +3,18 @@
 //! Appends wake the directory's thread, so it does nothing on a quiet broker. A failed sync takes its log offline, and
 //! the directory with it.
 
-mod pace;
-
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::task::Poll;
 use std::time::Duration;
 
-use ottla_commit_log::{Backlog, BacklogEntry, PacedSync};
+use ottla_commit_log::{Backlog, BacklogEntry, Pace, PacedSync, SyncSample};
 use ottla_model::Uuid;
 use ottla_runtime::loops;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::pace::{Pace, Syncs};
 use super::states::{BrokerDir, LogDirs};
 
 const BURST_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,7 +45,8 @@ impl PacedSyncs {
             if let Err(error) = sync.run() {
                 return self.log_dirs.fail(self.dir_id, &error);
             }
-            let sync = Syncs { synced_bytes, appended_bytes: self.receive_entries(), time: began.elapsed() };
+            let sync =
+                SyncSample { synced_bytes, appended_bytes: self.receive_entries(), time: began.elapsed() };
             if self.pace.is_behind_after(sync) && self.pause_during_burst(&mut stop).await.is_break() {
                 return;
             }

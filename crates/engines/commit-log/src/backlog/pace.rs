@@ -13,7 +13,7 @@ const RATES_MAX: usize = 9;
 
 /// What happened during one or more syncs.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Syncs {
+pub struct SyncSample {
     pub synced_bytes: u64,
     pub appended_bytes: u64,
     pub time: Duration,
@@ -24,18 +24,18 @@ pub struct Syncs {
 pub struct Pace {
     /// The syncs are judged whenever they have written this much.
     window_bytes: u64,
-    window: Syncs,
+    window: SyncSample,
     /// The rates of the latest windows, in bytes per second.
     rates: VecDeque<f64>,
 }
 
 impl Pace {
     pub fn new(window_bytes: u64) -> Self {
-        Self { window_bytes, window: Syncs::default(), rates: VecDeque::new() }
+        Self { window_bytes, window: SyncSample::default(), rates: VecDeque::new() }
     }
 
     /// Counts a sync, and returns whether the appends have outrun the latest ones.
-    pub fn is_behind_after(&mut self, sync: Syncs) -> bool {
+    pub fn is_behind_after(&mut self, sync: SyncSample) -> bool {
         self.window.synced_bytes += sync.synced_bytes;
         self.window.appended_bytes += sync.appended_bytes;
         self.window.time += sync.time;
@@ -65,8 +65,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    fn sync(synced_bytes: u64, appended_bytes: u64, ms: u64) -> Syncs {
-        Syncs { synced_bytes, appended_bytes, time: Duration::from_millis(ms) }
+    fn sync(synced_bytes: u64, appended_bytes: u64, ms: u64) -> SyncSample {
+        SyncSample { synced_bytes, appended_bytes, time: Duration::from_millis(ms) }
     }
 
     #[test]
