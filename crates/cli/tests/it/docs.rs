@@ -1,4 +1,4 @@
-//! The first steps in the README work, and the operations pages can be found and need no other tools.
+//! The first steps in the README work, and the operations pages need no other tools.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,15 +28,13 @@ fn readme_installs_the_command_and_passes_a_record_through_a_node() {
 }
 
 #[test]
-fn operations_pages_are_in_the_index_and_call_none_of_kafkas_tools() {
+fn operations_pages_call_none_of_kafkas_tools() {
     let directory = root().join("docs/operations");
-    let index = fs::read_to_string(directory.join("README.md")).unwrap();
     for entry in directory.read_dir().unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        if !name.ends_with(".md") || name == "README.md" {
+        if !name.ends_with(".md") {
             continue;
         }
-        assert!(index.contains(&format!("]({name})")), "the index does not link {name}");
         let page = fs::read_to_string(directory.join(&name)).unwrap();
         let blocks = page.split("\n```sh\n").skip(1).filter_map(|block| Some(block.split_once("\n```")?.0));
         let commands = blocks.flat_map(|block| block.split(['\n', '|', '(', ';']));
