@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigResourceType as Kind, Resource};
 use ottla_client::{Admin, Peers};
+use ottla_metadata::configs::{Described, Layers};
 use ottla_protocol::ApiKey;
 
 pub use self::cancelled::cancelled_in_new_topic;
@@ -46,6 +47,25 @@ pub async fn describe(admin: &Admin, resource: &Resource, scope: Scope) -> Resul
         Scope::Own => config.source == own_source,
     });
     Ok(configs)
+}
+
+/// Adds the configs that an Ottla node describes only when they are set, with this version's defaults. `configs` is
+/// the node's complete description. That of an Apache Kafka node, whose defaults are unknown here, stays as it is.
+pub fn add_undescribed_defaults(configs: &mut Vec<ConfigEntry>) {
+    // Apache Kafka describes a config that it does not know only if it is set, and then as sensitive.
+    if !configs.iter().any(|config| config.name == "acks.durability" && !config.sensitive) {
+        return;
+    }
+    // A name such as `remote.storage.option.<key>` stands for many configs.
+    for def in ottla_metadata::configs::all_broker().filter(|def| !def.name.contains('<')) {
+        if configs.iter().all(|config| config.name != def.name) {
+            let Described { name, value, read_only, sensitive, .. } =
+                Layers::default().describe_broker(def.name);
+            let source = "DEFAULT_CONFIG";
+            configs.push(ConfigEntry { name, value, source, read_only, sensitive, synonyms: Vec::new() });
+        }
+    }
+    configs.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
 /// Returns the built-in default of a config, if the broker reports one.

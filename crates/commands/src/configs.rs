@@ -94,7 +94,12 @@ pub fn run(args: Args) -> Result<()> {
 async fn describe(admin: &Admin, resource: &Resource, all: bool, format: Format) -> Result<()> {
     configs::require(admin, resource).await?;
     let mut table = Table::new(&["name", "value", "source", "default", "read_only", "sensitive"]);
-    for config in configs::describe(admin, resource, if all { Scope::All } else { Scope::Dynamic }).await? {
+    let mut described =
+        configs::describe(admin, resource, if all { Scope::All } else { Scope::Dynamic }).await?;
+    if all && resource.kind == ConfigResourceType::Broker && !resource.name.is_empty() {
+        configs::add_undescribed_defaults(&mut described);
+    }
+    for config in described {
         let shown = |value: Option<&str>| value.map(|value| format.config_value(&config.name, value));
         table.row([
             config.name.as_str().into(),

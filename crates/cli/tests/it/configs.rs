@@ -1,7 +1,9 @@
-//! A config change reports its values and its risks, and never waits for a script.
+//! A config change reports its values and its risks, and never waits for a script. `--all` lists every config.
 
+use ottla_client::admin::ConfigEntry;
 use ottla_client::blocking::block_on;
 use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
+use serde_json::{Value, json};
 
 use crate::commands::{prints, remarks, run, with_notes};
 use crate::remarks::with_topic;
@@ -55,4 +57,43 @@ fn secret_is_not_repeated() {
     let words = "configs set broker 1 listener.name.other.ssl.key.password=hunter2";
     let output = with_notes(&bootstrap, words).output().unwrap();
     assert!(output.status.success() && !stderr(&output).contains("hunter2"), "{output:?}");
+}
+
+#[test]
+fn all_configs_of_a_broker_include_those_that_it_describes_only_when_set() {
+    let broker = block_on(TestBroker::builder().property("log.scrub.interval.ms", 5000).start());
+    let bootstrap = broker.bootstrap_servers();
+    let rows = |words: &str| -> Vec<Value> {
+        serde_json::from_str(&prints(&bootstrap, &format!("configs describe {words} --output json"))).unwrap()
+    };
+    let all = rows("broker 1 --all");
+    let names: Vec<_> = all.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
+    for def in ottla_metadata::configs::all_broker() {
+        assert_eq!(names.contains(&def.name), !def.name.contains('<'), "{}", def.name);
+    }
+    let fields = |name: &str| {
+        let row = all.iter().find(|row| row["name"] == name).unwrap();
+        json!([row["value"], row["source"], row["default"], row["read_only"]])
+    };
+    assert_eq!(fields("log.journal"), json!(["fsync", "DEFAULT_CONFIG", "fsync", true]));
+    assert_eq!(fields("log.scrub.interval.ms"), json!(["5000", "STATIC_BROKER_CONFIG", "604800000", false]));
+    for words in ["broker 1", "broker default --all"] {
+        assert!(rows(words).iter().all(|row| row["name"] != "log.journal"), "{words}");
+    }
+}
+
+#[test]
+fn apache_kafka_gets_none_of_ottlas_defaults_even_if_its_file_has_an_ottla_config() {
+    let unknown = ConfigEntry {
+        name: "acks.durability".into(),
+        value: None,
+        source: "STATIC_BROKER_CONFIG",
+        read_only: true,
+        sensitive: true,
+        synonyms: Vec::new(),
+    };
+    let mut configs = vec![unknown.clone()];
+    ottla_admin::configs::add_undescribed_defaults(&mut configs);
+    assert_eq!(configs, [unknown]);
 }
