@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::str::FromStr;
 
 use ottla_model::text::UTF8_MARK;
+use ottla_schemas::json_tokens::{self, split_token, split_value};
 use serde::de::IgnoredAny;
 
 use crate::decode::{Decoded, Source};
@@ -94,75 +95,17 @@ impl<'a> Field<'a> {
 
     /// Returns the value as JSON without spaces.
     pub fn json(self) -> Cow<'a, str> {
-        if !self.0.starts_with(['{', '[']) {
-            return self.0.into();
-        }
-        let (mut json, mut rest) = (String::new(), self.0);
-        while !rest.is_empty() {
-            let (token, after) = split_token(rest);
-            json.push_str(token);
-            rest = after;
-        }
-        json.into()
+        if self.0.starts_with(['{', '[']) { json_tokens::compact(self.0).into() } else { self.0.into() }
     }
 
     /// Returns the value as JSON with one member or element per line. Strings and numbers stay as they are written.
     pub fn indented(self) -> String {
-        let (mut json, mut rest, mut depth, mut previous) = (String::new(), self.0, 0, "");
-        while !rest.is_empty() {
-            let (token, after) = split_token(rest);
-            let (is_first, closes) = (matches!(previous, "{" | "["), matches!(token, "}" | "]"));
-            if (is_first != closes || previous == ",") && depth <= INDENTED_LEVELS_MAX {
-                json.push('\n');
-                json.extend(std::iter::repeat_n("  ", depth - usize::from(closes)));
-            }
-            json.push_str(if token == ":" { ": " } else { token });
-            depth = depth + usize::from(matches!(token, "{" | "[")) - usize::from(closes);
-            (previous, rest) = (token, after);
-        }
-        json
+        json_tokens::indented(self.0, INDENTED_LEVELS_MAX)
     }
 
     /// Returns the digits if the value is a number.
     pub(super) fn number(self) -> Option<&'a str> {
         self.0.starts_with(|it: char| it == '-' || it.is_ascii_digit()).then_some(self.0)
-    }
-}
-
-/// Splits valid JSON after its first token, and drops the whitespace that follows.
-fn split_token(json: &str) -> (&str, &str) {
-    let bytes = json.as_bytes();
-    let length = match bytes.first() {
-        None => 0,
-        Some(b'{' | b'}' | b'[' | b']' | b',' | b':') => 1,
-        Some(b'"') => {
-            let mut at = 1;
-            loop {
-                at += memchr::memchr2(b'"', b'\\', &bytes[at..]).expect("a valid string ends");
-                if bytes[at] == b'"' {
-                    break at + 1;
-                }
-                at += 2;
-            }
-        }
-        Some(_) => {
-            let is_end = |byte: &u8| matches!(byte, b',' | b'}' | b']') || byte.is_ascii_whitespace();
-            bytes.iter().position(is_end).unwrap_or(bytes.len())
-        }
-    };
-    (&json[..length], json[length..].trim_ascii_start())
-}
-
-/// Splits valid JSON after its first value.
-fn split_value(json: &str) -> (Field<'_>, &str) {
-    let (mut depth, mut rest) = (0_usize, json);
-    loop {
-        let (token, after) = split_token(rest);
-        depth = depth + usize::from(matches!(token, "{" | "[")) - usize::from(matches!(token, "}" | "]"));
-        rest = after;
-        if depth == 0 {
-            return (Field(json[..json.len() - rest.len()].trim_ascii_end()), rest);
-        }
     }
 }
 
@@ -172,9 +115,11 @@ fn find<'a>(json: &'a str, path: &str) -> (Option<Field<'a>>, &'a str) {
     if !matches!(opening, "{" | "[") {
         return (None, rest);
     }
-    let (first, mut index) = (path.split('.').next().unwrap_or_default(), 0);
+    let first = path.split('.').next().unwrap_or_default();
+    let wanted_index = first.parse::<usize>().ok();
+    let mut index = 0;
     // The field, and the length of the name through which it was reached.
-    let (wanted_index, mut found) = (first.parse::<usize>().ok(), None);
+    let mut found = None;
     while !rest.starts_with(['}', ']']) {
         let length = if opening == "[" {
             (wanted_index == Some(index)).then_some(first.len())
@@ -187,8 +132,8 @@ fn find<'a>(json: &'a str, path: &str) -> (Option<Field<'a>>, &'a str) {
         let (field, after) = match length.and_then(|length| path.get(length + 1..)) {
             Some(below) => find(rest, below),
             None => {
-                let (field, after) = split_value(rest);
-                (Some(field), after)
+                let (value, after) = split_value(rest);
+                (Some(Field(value)), after)
             }
         };
         // Nested objects take precedence over a name with dots.
@@ -197,7 +142,8 @@ fn find<'a>(json: &'a str, path: &str) -> (Option<Field<'a>>, &'a str) {
         {
             found = field.map(|field| (field, length));
         }
-        (rest, index) = (after.strip_prefix(',').unwrap_or(after).trim_ascii_start(), index + 1);
+        rest = after.strip_prefix(',').unwrap_or(after).trim_ascii_start();
+        index += 1;
     }
     (found.map(|(field, _)| field), split_token(rest).1)
 }

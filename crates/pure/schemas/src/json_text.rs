@@ -8,6 +8,8 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::json_tokens;
+
 /// The text of one valid JSON value. Each accessor reads it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Json<'a>(&'a str);
@@ -95,28 +97,7 @@ impl<'a> Json<'a> {
 
     /// Returns the text with each member and item on a line of its own, indented by two spaces for each level.
     pub fn indented(self) -> String {
-        let mut out = String::new();
-        self.write_indented(0, &mut out);
-        out
-    }
-
-    fn write_indented(self, depth: usize, out: &mut String) {
-        let Some(inner) = self.0.strip_prefix(['[', '{']) else { return out.push_str(self.0) };
-        let (open, close) = (&self.0[..1], &self.0[self.0.len() - 1..]);
-        let (mut parts, mut is_empty) = (parts(inner), true);
-        out.push_str(open);
-        while let Some(mut value) = parts.next() {
-            out.extend([if std::mem::take(&mut is_empty) { "\n" } else { ",\n" }, &"  ".repeat(depth + 1)]);
-            if self.is_object() {
-                out.extend([value.0, ": "]);
-                value = parts.next().unwrap_or(Self::NULL);
-            }
-            value.write_indented(depth + 1, out);
-        }
-        if !is_empty {
-            out.extend(["\n", &"  ".repeat(depth)]);
-        }
-        out.push_str(close);
+        json_tokens::indented(self.0, usize::MAX)
     }
 
     /// Returns the last member with this name, or null.
@@ -129,30 +110,13 @@ impl<'a> Json<'a> {
 fn parts(mut rest: &str) -> impl Iterator<Item = Json<'_>> {
     std::iter::from_fn(move || {
         rest = rest.trim_start_matches([',', ':', ' ', '\t', '\n', '\r']);
-        let (bytes, mut depth, mut at) = (rest.as_bytes(), 0, 0);
-        while let Some(byte) = bytes.get(at) {
-            match byte {
-                b'"' => at = closing_quote(bytes, at),
-                b'[' | b'{' => depth += 1,
-                b']' | b'}' if depth > 0 => depth -= 1,
-                b']' | b'}' | b',' | b':' | ..=b' ' if depth == 0 => break,
-                _ => {}
-            }
-            at += 1;
+        if rest.is_empty() || rest.starts_with([']', '}']) {
+            return None;
         }
-        let part;
-        (part, rest) = rest.split_at_checked(at)?;
-        (at > 0).then_some(Json(part))
+        let (part, after) = json_tokens::split_value(rest);
+        rest = after;
+        Some(Json(part))
     })
-}
-
-/// Returns the index of the quote that ends the string at `start`, or one beyond the text.
-pub(crate) fn closing_quote(bytes: &[u8], start: usize) -> usize {
-    let mut at = start + 1;
-    while let Some(byte) = bytes.get(at).filter(|byte| **byte != b'"') {
-        at += if *byte == b'\\' { 2 } else { 1 };
-    }
-    at
 }
 
 impl CompactJson {
@@ -179,19 +143,7 @@ impl CompactJson {
 
 impl From<Json<'_>> for CompactJson {
     fn from(Json(text): Json<'_>) -> Self {
-        let (mut compact, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
-        while let Some(byte) = text.as_bytes().get(at) {
-            match byte {
-                b'"' => at = closing_quote(text.as_bytes(), at),
-                ..=b' ' => {
-                    compact += &text[copied..at];
-                    copied = at + 1;
-                }
-                _ => {}
-            }
-            at += 1;
-        }
-        Self::from_compact(compact + &text[copied..])
+        Self::from_compact(json_tokens::compact(text))
     }
 }
 

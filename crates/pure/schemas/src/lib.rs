@@ -3,7 +3,8 @@
 //! | module | job |
 //! |---|---|
 //! | `format`, `limits` | the terms, errors and limits that the three formats share |
-//! | `json_text`, `cache` | JSON that is kept as text; the most recently used parsed schemas |
+//! | [`json_tokens`], `json_text` | JSON that is kept as text: its tokens and layout, and access to its values |
+//! | `cache` | the most recently used parsed schemas |
 //! | [`shape`] | the types of any format as one kind of tree, and the visitor of a payload |
 //! | `avro`, `protobuf`, `json` | one format each: parsing, printing, compatibility, and its payloads |
 //! | `frame` | the schema id in front of a payload, or in a header |
@@ -22,6 +23,7 @@ mod format;
 mod frame;
 mod json;
 mod json_text;
+pub mod json_tokens;
 pub mod limits;
 mod protobuf;
 mod schema;

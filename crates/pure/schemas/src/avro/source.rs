@@ -6,7 +6,8 @@ use ottla_budget::{Budget, OverBudget};
 use serde_json::Value;
 
 use super::decimal;
-use crate::json_text::{CompactJson, Json, closing_quote};
+use crate::json_text::{CompactJson, Json};
+use crate::json_tokens::closing_quote;
 use crate::limits::SCHEMA_DEPTH_MAX;
 
 /// The most memory of a [`Value`] for an array or an object, for each further item, and for each name. A vector has
