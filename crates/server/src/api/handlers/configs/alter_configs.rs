@@ -17,7 +17,7 @@ use super::incremental_alter_configs::{
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::broker_support::Objections;
-use crate::api::handlers::shared::config_access::{self, ConfigChanges, ResourceKey, ResourceResult, decide};
+use crate::api::handlers::shared::config_access::{self, ConfigChanges, ResourceKey, ResourceResult};
 use crate::broker::Broker;
 use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
@@ -29,8 +29,8 @@ pub async fn handle(
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let objections = Objections::to::<AlterConfigsRequest>(node, context, &request.resources).await;
-    process(node.broker(), context, Listener::Broker, request, |broker, context, resource| {
-        check(broker, node.security(), context, resource)
+    alter(node.broker(), context, Listener::Broker, request, |resource| {
+        check(node.broker(), node.security(), context, resource)
             .unless(objections.message(&AlterConfigsRequest::key(resource)))
     })
     .await
@@ -54,7 +54,7 @@ pub mod at_controller {
             keep_last_of_each_key(&mut resource.configs, |config| &config.name);
             resource.configs.retain(|config| config.value.is_some());
         }
-        let mut response = process(broker, context, Listener::Controller, request, |_, _, resource| {
+        let mut response = alter(broker, context, Listener::Controller, request, |resource| {
             check_type_at_controller(resource.resource_type)
                 .unless(objections.message(&AlterConfigsRequest::key(resource)))
         })
@@ -63,25 +63,6 @@ pub mod at_controller {
         response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
         response
     }
-}
-
-async fn process(
-    broker: &Arc<Broker>,
-    context: &RequestContext,
-    listener: Listener,
-    request: AlterConfigsRequest,
-    check: impl Fn(&Broker, &RequestContext, &AlterConfigsResource) -> Checked,
-) -> AlterConfigsResponse {
-    let AlterConfigsRequest { resources, validate_only } = request;
-    let decide =
-        |resources| decide(broker, context, listener, AlterConfigsRequest { resources, validate_only });
-    let results =
-        alter(resources, AlterConfigsRequest::key, |resource| check(broker, context, resource), decide).await;
-    let response = |((resource_type, resource_name), (error_code, error_message))| {
-        AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
-    };
-    let responses = results.into_iter().map(response).collect();
-    AlterConfigsResponse { responses, ..Default::default() }
 }
 
 impl ConfigChanges for AlterConfigsRequest {
@@ -106,6 +87,13 @@ impl ConfigChanges for AlterConfigsRequest {
     fn results(response: AlterConfigsResponse) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {
         let results = response.responses.into_iter();
         results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
+    }
+
+    fn response(results: impl Iterator<Item = (ResourceKey, ResourceResult)>) -> AlterConfigsResponse {
+        let response = |((resource_type, resource_name), (error_code, error_message))| {
+            AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+        };
+        AlterConfigsResponse { responses: results.map(response).collect(), ..Default::default() }
     }
 
     async fn apply(self, controller: &ControllerClient) -> Result<AlterConfigsResponse, ControllerError> {
@@ -140,7 +128,7 @@ fn check(
     resource: &AlterConfigsResource,
 ) -> Checked {
     let entries = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
-    if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
+    if let Err(rejection) = check_keys(entries) {
         return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {

@@ -2,7 +2,6 @@
 //! own configs. The controller handles everything else.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
 use ottla_metadata::configs::{AlterOperation, BrokerTarget};
@@ -58,8 +57,9 @@ pub async fn handle(
 ) -> IncrementalAlterConfigsResponse {
     let objections =
         Objections::to::<IncrementalAlterConfigsRequest>(node, context, &request.resources).await;
-    process(node.broker(), context, Listener::Broker, request, |broker, context, resource, validate_only| {
-        check(broker, node.security(), context, resource, validate_only)
+    let validate_only = request.validate_only;
+    alter(node.broker(), context, Listener::Broker, request, |resource| {
+        check(node.broker(), node.security(), context, resource, validate_only)
             .unless(objections.message(&IncrementalAlterConfigsRequest::key(resource)))
     })
     .await
@@ -101,11 +101,11 @@ pub mod at_controller {
                 }
             }
         }
-        let check = |_: &Broker, _: &RequestContext, resource: &AlterConfigsResource, _| {
+        let check = |resource: &AlterConfigsResource| {
             check_type_at_controller(resource.resource_type)
                 .unless(objections.message(&IncrementalAlterConfigsRequest::key(resource)))
         };
-        let mut response = process(broker, context, Listener::Controller, request, check).await;
+        let mut response = alter(broker, context, Listener::Controller, request, check).await;
         let mut seen = HashSet::new();
         response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
         response.responses.extend(of_loggers);
@@ -130,31 +130,6 @@ pub(super) fn check_type_at_controller(resource_type: i8) -> Checked {
             format!("Unknown resource type {resource_type}."),
         ))),
     }
-}
-
-async fn process(
-    broker: &Arc<Broker>,
-    context: &RequestContext,
-    listener: Listener,
-    request: IncrementalAlterConfigsRequest,
-    check: impl Fn(&Broker, &RequestContext, &AlterConfigsResource, bool) -> Checked,
-) -> IncrementalAlterConfigsResponse {
-    let IncrementalAlterConfigsRequest { resources, validate_only } = request;
-    let decide = |resources| {
-        decide(broker, context, listener, IncrementalAlterConfigsRequest { resources, validate_only })
-    };
-    let results = alter(
-        resources,
-        IncrementalAlterConfigsRequest::key,
-        |resource| check(broker, context, resource, validate_only),
-        decide,
-    )
-    .await;
-    let response = |((resource_type, resource_name), (error_code, error_message))| {
-        AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
-    };
-    let responses = results.into_iter().map(response).collect();
-    IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
 impl ConfigChanges for IncrementalAlterConfigsRequest {
@@ -191,6 +166,15 @@ impl ConfigChanges for IncrementalAlterConfigsRequest {
         results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
     }
 
+    fn response(
+        results: impl Iterator<Item = (ResourceKey, ResourceResult)>,
+    ) -> IncrementalAlterConfigsResponse {
+        let response = |((resource_type, resource_name), (error_code, error_message))| {
+            AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+        };
+        IncrementalAlterConfigsResponse { responses: results.map(response).collect(), ..Default::default() }
+    }
+
     async fn apply(
         self,
         controller: &ControllerClient,
@@ -215,16 +199,15 @@ fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
 }
 
 /// Validates every resource locally, sends those that pass to the controller, and merges the results in request order.
-pub(super) async fn alter<R, F>(
-    mut resources: Vec<R>,
-    key: impl Fn(&R) -> ResourceKey,
-    check: impl Fn(&R) -> Checked,
-    decide: impl FnOnce(Vec<R>) -> F,
-) -> Vec<(ResourceKey, ResourceResult)>
-where
-    F: Future<Output = Result<HashMap<ResourceKey, ResourceResult>, ControllerError>>,
-{
-    let keys: Vec<ResourceKey> = resources.iter().map(key).collect();
+pub(super) async fn alter<R: ConfigChanges>(
+    broker: &Broker,
+    context: &RequestContext,
+    listener: Listener,
+    mut request: R,
+    check: impl Fn(&R::Resource) -> Checked,
+) -> R::Response {
+    let resources = request.resources();
+    let keys: Vec<ResourceKey> = resources.iter().map(R::key).collect();
     let twice = repeats::named_twice(&keys);
     let check = |(resource, key)| match twice.contains(key) {
         true => Checked::Done(Err(duplicate_resource_error())),
@@ -235,7 +218,7 @@ where
     resources.retain(|_| forwarded.next() == Some(true));
     let decided = match resources.is_empty() {
         true => Ok(HashMap::new()),
-        false => decide(resources).await,
+        false => decide(broker, context, listener, request).await,
     };
     let merge = |(key, checked): (ResourceKey, Checked)| {
         // Apache Kafka's controllers return the results in any order.
@@ -252,7 +235,7 @@ where
         };
         (key, outcome)
     };
-    keys.into_iter().zip(checked).map(merge).collect()
+    R::response(keys.into_iter().zip(checked).map(merge))
 }
 
 fn duplicate_resource_error() -> Rejection {
@@ -267,10 +250,7 @@ fn code_and_message(result: Result<(), Rejection>) -> ResourceResult {
 }
 
 /// Rejects duplicate keys, and null where a value is required.
-pub(super) fn check_keys<'a>(
-    entries: impl Iterator<Item = (&'a Str, bool)>,
-    null_text: &str,
-) -> Result<(), Rejection> {
+pub(super) fn check_keys<'a>(entries: impl Iterator<Item = (&'a Str, bool)>) -> Result<(), Rejection> {
     let mut seen = HashSet::new();
     let mut nulls = Vec::new();
     for (name, is_null) in entries {
@@ -283,7 +263,9 @@ pub(super) fn check_keys<'a>(
     }
     match nulls.is_empty() {
         true => Ok(()),
-        false => Err((ErrorCode::InvalidRequest, format!("{null_text}{}", nulls.join(", ")))),
+        false => {
+            Err((ErrorCode::InvalidRequest, format!("Null value not supported for : {}", nulls.join(", "))))
+        }
     }
 }
 
@@ -297,7 +279,7 @@ fn check(
     let is_null =
         |c: &AlterableConfig| c.value.is_none() && c.config_operation != AlterOperation::Delete as i8;
     let entries = resource.configs.iter().map(|config| (&config.name, is_null(config)));
-    if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
+    if let Err(rejection) = check_keys(entries) {
         return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {

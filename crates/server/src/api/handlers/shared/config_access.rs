@@ -36,7 +36,10 @@ pub trait ConfigChanges: Request + Clone {
         std::iter::empty()
     }
 
+    /// Returns the result of each resource in a response.
     fn results(response: Self::Response) -> impl Iterator<Item = (ResourceKey, ResourceResult)>;
+    /// Builds the response from the result of each resource.
+    fn response(results: impl Iterator<Item = (ResourceKey, ResourceResult)>) -> Self::Response;
     /// Sends the request to the active controller, with this node's own rights.
     fn apply(
         self,
