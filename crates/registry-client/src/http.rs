@@ -7,7 +7,7 @@ use std::{fmt, thread};
 
 use ottla_client::ClientConfig;
 use ottla_settings::SystemProperties;
-use ottla_tls::{Side, https};
+use ottla_tls::https;
 use ureq::Agent;
 use ureq::http::Request;
 
@@ -33,16 +33,14 @@ pub struct Http {
 impl Http {
     /// Reads the configs and the stores that they name, without connecting.
     pub fn new(config: &ClientConfig) -> Result<Self, RegistryError> {
-        let (system, timeout) = (SystemProperties::from_env(), config.millis("request.timeout.ms"));
+        let system = SystemProperties::from_env();
+        let timeout = config.millis("request.timeout.ms");
         let connect = |endpoint: Endpoint| {
             let is_https = endpoint.is_https();
             let proxy = is_https.then(|| https::proxy("https", &|name| system.get(name))).transpose();
-            let settings = Agent::config_builder()
-                .http_status_as_error(false)
-                .max_redirects(0)
+            let settings = https::config_builder()
                 .proxy(proxy.map_err(|error| RegistryError::Config(error.to_string()))?.flatten())
                 .max_idle_age(IDLE_MAX)
-                .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
                 .accept(format!("{MEDIA_TYPE}, application/json"))
                 .timeout_connect(Some(config.millis("socket.connection.setup.timeout.ms")))
                 .timeout_global(Some(timeout));
@@ -78,11 +76,11 @@ impl Http {
 
     /// Returns the cause of a failed request, and whether that is a certificate.
     fn explain(&self, error: &ureq::Error) -> (String, bool) {
+        if let Some(failure) = https::explain(error) {
+            return (failure.to_string(), failure.is_authentication);
+        }
         match error {
-            ureq::Error::Io(error) => match ottla_tls::explain_io(error, Side::Client) {
-                Some(failure) => (failure.to_string(), failure.is_authentication),
-                None => (error.to_string(), false),
-            },
+            ureq::Error::Io(error) => (error.to_string(), false),
             ureq::Error::Timeout(ureq::Timeout::Global) => {
                 (format!("no response within {} ms (request.timeout.ms)", self.timeout.as_millis()), false)
             }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
-use ottla_tls::{ClientTls, Side, TlsSettings};
+use ottla_tls::{ClientTls, TlsSettings, https};
 use serde_json::Value;
 use ureq::Agent;
 use ureq::http::{Method, Request};
@@ -88,14 +88,8 @@ impl Api {
         let tls = TlsSettings::parse(&|name| (name == "ssl.ca.pem").then(|| authority.clone()))
             .and_then(ClientTls::load)
             .map_err(|error| ApiError::Access(format!("{}/ca.crt: {}", account.display(), error.message)))?;
-        let config = Agent::config_builder()
-            .https_only(true)
-            .proxy(None)
-            .max_redirects(0)
-            .http_status_as_error(false)
-            .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
-            .timeout_global(Some(REQUEST_TIMEOUT));
-        let agent = ottla_tls::https::agent(config.build(), Some(tls));
+        let config = https::config_builder().https_only(true).timeout_global(Some(REQUEST_TIMEOUT));
+        let agent = https::agent(config.build(), Some(tls));
         Ok(Self { agent, url: format!("https://{host}:{port}"), account })
     }
 
@@ -168,10 +162,7 @@ impl Api {
     }
 
     fn explain(&self, error: &ureq::Error) -> ApiError {
-        if let ureq::Error::Io(error) = error
-            && let Some(failure) =
-                ottla_tls::explain_io(error, Side::Client).filter(|it| it.is_authentication)
-        {
+        if let Some(failure) = https::explain(error).filter(|it| it.is_authentication) {
             return ApiError::Access(format!("the Kubernetes API server at {}: {failure}", self.url));
         }
         ApiError::Unavailable(format!("{}: {error}", self.url))

@@ -3,7 +3,7 @@
 //! A restriction on protocols or cipher suites narrows `ssl.cipher.suites`, because each suite belongs to one protocol.
 //! Any other restriction is an error, unless it excludes only what Ottla never accepts.
 
-use ottla_tls::{Side, TlsSettings};
+use ottla_tls::{ClientTls, Side, TlsSettings};
 
 use crate::java_security::FILE_PROPERTY;
 use crate::spelling::{fold, nearest};
@@ -71,6 +71,15 @@ impl SystemProperties {
         let mut settings = parsed.map_err(|error| error.to_string())?;
         self.restrict(&mut settings, side, lookup).map_err(|error| error.to_string())?;
         Ok(settings)
+    }
+
+    /// Returns the TLS settings of an HTTPS client that has no `ssl.*` configs of its own. It trusts
+    /// `javax.net.ssl.trustStore`, or else the system's roots.
+    ///
+    /// # Errors
+    /// Returns a message if a restriction cannot be applied, or the trust store cannot be loaded.
+    pub fn default_client_tls(&self) -> Result<ClientTls, String> {
+        ClientTls::load(self.tls_settings(Side::Client, &|_| None)?).map_err(|error| error.to_string())
     }
 
     fn restrict(

@@ -4,7 +4,8 @@ use std::io::{self, Read, Write};
 
 use rustls::{ClientConnection, StreamOwned};
 use ureq::Agent;
-use ureq::config::Config;
+use ureq::config::{Config, ConfigBuilder};
+use ureq::typestate::AgentScope;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
@@ -13,6 +14,18 @@ use ureq::unversioned::transport::{
 
 /// Starts a handshake with a host.
 pub type Handshake = Box<dyn Fn(&str) -> io::Result<ClientConnection> + Send + Sync>;
+
+/// Returns the defaults of Ottla's HTTP clients, to which the caller adds its timeouts.
+///
+/// The client follows no redirect and ignores the environment's proxy variables, so that a request reaches only the
+/// configured server. A response with an error status is returned like any other response.
+pub fn config_builder() -> ConfigBuilder<AgentScope> {
+    Agent::config_builder()
+        .max_redirects(0)
+        .proxy(None)
+        .http_status_as_error(false)
+        .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
+}
 
 /// Returns an HTTP client. Without `tls`, it cannot use HTTPS.
 pub fn agent(config: Config, tls: Option<Handshake>) -> Agent {

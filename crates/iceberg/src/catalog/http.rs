@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_auth::Secret;
 use ottla_settings::SystemProperties;
 use ottla_store::AwsSigner;
-use ottla_tls::{ClientTls, Side, https};
+use ottla_tls::https;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -147,21 +147,17 @@ impl Http {
 
 /// The brokers' trust store and key do not apply: the catalog is verified like the object store, by the system's roots.
 fn agent(url: &str, config: &Config) -> Result<Agent, String> {
-    let (system, mut proxy, mut tls) = (SystemProperties::from_env(), None, None);
-    if url.to_ascii_lowercase().starts_with("https:") {
-        proxy = https::proxy("https", &|name| system.get(name)).map_err(|it| it.to_string())?;
-        tls = Some(
-            ClientTls::load(system.tls_settings(Side::Client, &|_| None)?).map_err(|it| it.to_string())?,
-        );
-    }
-    let settings = Agent::config_builder()
-        .max_redirects(0)
-        .http_status_as_error(false)
+    let system = SystemProperties::from_env();
+    let mut settings = https::config_builder()
         .timeout_global(Some(config.client.millis("request.timeout.ms")))
         .max_idle_age(IDLE_MAX)
-        .proxy(proxy)
-        .accept("application/json")
-        .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")));
+        .accept("application/json");
+    let mut tls = None;
+    if url.to_ascii_lowercase().starts_with("https:") {
+        let proxy = https::proxy("https", &|name| system.get(name)).map_err(|error| error.to_string())?;
+        settings = settings.proxy(proxy);
+        tls = Some(system.default_client_tls()?);
+    }
     Ok(https::agent(settings.build(), tls))
 }
 
@@ -183,12 +179,7 @@ async fn exchange(
         }
     });
     let (status, json, bytes) = received.await.map_err(|error| {
-        let of_tls = if let ureq::Error::Io(error) = &error {
-            ottla_tls::explain_io(error, Side::Client)
-        } else {
-            None
-        };
-        let (cause, is_permanent) = match of_tls {
+        let (cause, is_permanent) = match https::explain(&error) {
             Some(failure) => (failure.to_string(), failure.is_authentication),
             None => {
                 (error.to_string(), matches!(error, ureq::Error::BodyExceedsLimit(_) | ureq::Error::Http(_)))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_settings::SystemProperties;
-use ottla_tls::{ClientTls, Side, https};
+use ottla_tls::https;
 use ureq::Agent;
 use ureq::http::Uri;
 
@@ -37,18 +37,13 @@ pub enum FailureKind {
 impl Collector {
     /// Creates a client without connecting. HTTPS trusts `javax.net.ssl.trustStore`, or else the system's roots.
     pub fn new(url: &Uri, system: &SystemProperties) -> Result<Self, String> {
-        let (mut proxy, mut tls) = (None, None);
+        let mut settings = https::config_builder().timeout_global(Some(TIMEOUT));
+        let mut tls = None;
         if url.scheme_str() == Some("https") {
-            proxy = https::proxy("https", &|name| system.get(name)).map_err(|error| error.to_string())?;
-            let settings = system.tls_settings(Side::Client, &|_| None)?;
-            tls = Some(ClientTls::load(settings).map_err(|error| error.to_string())?);
+            let proxy = https::proxy("https", &|name| system.get(name)).map_err(|error| error.to_string())?;
+            settings = settings.proxy(proxy);
+            tls = Some(system.default_client_tls()?);
         }
-        let settings = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(proxy)
-            .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
-            .timeout_global(Some(TIMEOUT));
         Ok(Self { url: url.clone(), agent: https::agent(settings.build(), tls) })
     }
 
@@ -65,14 +60,14 @@ impl Collector {
                 kind: FailureKind::Final,
                 cause: format!("no response within {} s", TIMEOUT.as_secs()),
             },
-            ureq::Error::Io(error) => match ottla_tls::explain_io(&error, Side::Client) {
+            ureq::Error::Io(ref io_error) => match https::explain(&error) {
                 Some(failure) => {
                     // The advice names the trust store of a listener, which does not apply here.
                     let cause =
                         failure.to_string().replace("ssl.truststore.location", "javax.net.ssl.trustStore");
                     Failure { kind: FailureKind::Final, cause }
                 }
-                None => Failure { kind: FailureKind::Unavailable, cause: error.to_string() },
+                None => Failure { kind: FailureKind::Unavailable, cause: io_error.to_string() },
             },
             other => Failure { kind: FailureKind::Unavailable, cause: other.to_string() },
         })?;

@@ -19,6 +19,8 @@ use super::https;
 use crate::configs::Configs;
 use crate::{ConfigError, LoginError};
 
+/// The most redirects that a request to an identity provider follows.
+const REDIRECTS_MAX: u32 = 10;
 /// The size of the largest response or file.
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// The default of both timeouts, in milliseconds. Kafka has none.
@@ -86,12 +88,11 @@ impl Endpoint {
         check(&shown)?;
 
         let [connect, read] = [timeouts.connect, timeouts.read].map(|it| (!it.is_zero()).then_some(it));
-        let settings = Agent::config_builder()
-            .http_status_as_error(false)
+        let settings = ottla_tls::https::config_builder()
+            .max_redirects(REDIRECTS_MAX)
             .https_only(scheme == "https")
             .proxy(if scheme == "https" { https::proxy(configs.system)? } else { None })
             .max_idle_connections(0)
-            .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
             .accept("application/json")
             .timeout_connect(connect)
             .timeout_recv_response(read)
@@ -183,7 +184,7 @@ impl Http {
 
     fn body(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Secret, LoginError> {
         let url = &self.shown;
-        let response = response.map_err(|error| match https::explain(&error) {
+        let response = response.map_err(|error| match ottla_tls::https::explain(&error) {
             Some(failure) if failure.is_authentication => LoginError::fatal(format!("{url}: {failure}")),
             Some(failure) => LoginError::retriable(format!("{url}: {failure}")),
             None => LoginError::retriable(format!("the request to {url} failed: {error}")),

@@ -1,7 +1,7 @@
 //! HTTPS to an identity provider, which is trusted by the same stores and rules as a broker.
 
 use ottla_auth::LoginModule;
-use ottla_tls::{ClientTls, Failure, Side};
+use ottla_tls::{ClientTls, Side};
 use ureq::config::Config;
 use ureq::{Agent, Proxy};
 
@@ -30,12 +30,4 @@ pub fn agent(config: Config, configs: &Configs<'_>, module: &LoginModule) -> Res
 pub fn proxy(system: &SystemProperties) -> Result<Option<Proxy>, ConfigError> {
     ottla_tls::https::proxy("https", &|name| system.get(name))
         .map_err(|error| ConfigError::new(error.config, error.message))
-}
-
-/// Returns the cause of a failed TLS handshake.
-pub fn explain(error: &ureq::Error) -> Option<Failure> {
-    match error {
-        ureq::Error::Io(error) => ottla_tls::explain_io(error, Side::Client),
-        _ => None,
-    }
 }

@@ -15,7 +15,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{ClientConfig, ClientConnection};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use ureq::{Agent, Proxy};
+use ureq::Proxy;
 
 use super::list::List;
 use super::subject::Issuer;
@@ -154,11 +154,11 @@ impl Downloads {
 
 /// Returns the newest list of the CA at the URL, if it is valid.
 fn download((url, issuer): &Key, proxy: Option<Proxy>) -> Result<List, String> {
-    let config = Agent::config_builder()
+    let config = connector::config_builder()
+        .http_status_as_error(true)
         .proxy(proxy)
         .max_idle_connections(0)
         .max_redirects(REDIRECTS_MAX)
-        .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
         .timeout_global(Some(TIMEOUT));
     let response = connector::agent(config.build(), Some(Box::new(handshake))).get(url).call();
     let bytes = response.and_then(|it| it.into_body().into_with_config().limit(LIST_BYTES_MAX).read_to_vec());
