@@ -15,6 +15,7 @@ use futures_util::future::{join, join_all, join4, join5};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
+use ottla_model::lists::abridged;
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
@@ -306,12 +307,10 @@ impl Health {
             };
             let users_first =
                 partitions.iter().filter(|of| !is_internal(of)).chain(partitions.iter().filter(is_internal));
-            let named: Vec<_> = users_first.take(NAMED_MAX).map(ToString::to_string).collect();
-            let more =
-                if count > NAMED_MAX { format!(" and {} more", count - NAMED_MAX) } else { String::new() };
+            let named = abridged(users_first, NAMED_MAX);
             let subject = if count == 1 { "partition is" } else { "partitions are" };
             if count > 0 {
-                problems.push((status, format!("{count} {subject} {condition}: {}{more}", named.join(", "))));
+                problems.push((status, format!("{count} {subject} {condition}: {named}")));
             }
         }
         let blocking = recovery::problems(self).into_iter().chain(self.scrub.describe(State::Lost));

@@ -18,6 +18,7 @@ use futures_util::future::{join_all, join3};
 use ottla_client::admin::{ConfigResourceType, LogDir, VoterEndpoint};
 use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
+use ottla_model::lists::abridged;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use ottla_protocol::api::scrub::{KEPT_JOURNAL, KEPT_RECORDS};
@@ -63,13 +64,12 @@ fn deletable(broker: NodeId, dir: &str, kept: &[Damage]) -> Option<String> {
             && Path::new(&it.file).starts_with(dir)
             && matches!(&*it.kind, KEPT_RECORDS | KEPT_JOURNAL)
     };
-    let mut files = kept.iter().filter(takes_space).map(|it| it.file.escape_debug().to_string());
-    let named = Vec::from_iter(files.by_ref().take(KEPT_NAMED_MAX)).join(", ");
-    let more = Some(files.count())
-        .filter(|count| *count > 0)
-        .map_or(String::new(), |count| format!(" and {count} more"));
+    let files = kept.iter().filter(takes_space).map(|it| it.file.escape_debug());
+    let named = abridged(files, KEPT_NAMED_MAX);
     (!named.is_empty()).then(|| {
-        format!("broker {broker} keeps files aside on a nearly full disk, which you can move or delete: {named}{more}")
+        format!(
+            "broker {broker} keeps files aside on a nearly full disk, which you can move or delete: {named}"
+        )
     })
 }
 

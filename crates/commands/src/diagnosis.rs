@@ -6,6 +6,7 @@ use ottla_admin::health::{Health, NodeState, Quorum};
 use ottla_admin::reach::{Coordinated, Reach};
 use ottla_client::{Admin, ClientConfig, Peers};
 use ottla_model::TopicPartition;
+use ottla_model::lists::abridged;
 
 use crate::print::{self, Remarks};
 
@@ -54,11 +55,7 @@ pub fn warn_if_incomplete(admin: &Admin, list: Coordinated) {
 
 /// Names the first partitions, and counts the others.
 pub fn named(partitions: &[TopicPartition]) -> String {
-    let names: Vec<_> = partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-    match partitions.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    abridged(partitions, NAMED_MAX)
 }
 
 /// Returns the id, the advertised address and the failure of each node that does not respond.

@@ -8,6 +8,7 @@ use ottla_commit_log::disk::{DirEntry, read_file};
 use ottla_commit_log::names::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, PartitionDir};
 use ottla_commit_log::{Disk, METADATA_TOPIC};
 use ottla_metadata::MetadataImage;
+use ottla_model::lists::abridged;
 use ottla_model::{LeaderEpoch, NodeId, TopicPartition};
 
 use crate::Findings;
@@ -68,31 +69,23 @@ pub(crate) fn check<'a>(
         findings.obstacles.push(format!(
             "broker {broker} has replicas that are not in log.dirs: {}. Check log.dirs. If they are lost, create an \
              empty directory for each; as a leader it would truncate the other replicas",
-            listed(&lost)
+            abridged(&lost, NAMES_MAX)
         ));
     }
     if !copied.is_empty() {
         findings.warnings.push(format!(
             "broker {broker} will copy these replicas again, because they are not in log.dirs: {}",
-            listed(&copied)
+            abridged(&copied, NAMES_MAX)
         ));
     }
     if !strays.is_empty() {
         findings.warnings.push(format!(
             "the first start renames the directories of partitions that broker {broker} does not host to -stray: {}",
-            listed(&strays)
+            abridged(&strays, NAMES_MAX)
         ));
     }
 }
 
 fn text(disk: &dyn Disk, directory: &Path, name: &str) -> String {
     String::from_utf8_lossy(&read_file(disk, &directory.join(name)).unwrap_or_default()).into_owned()
-}
-
-fn listed(partitions: &[TopicPartition]) -> String {
-    let names: Vec<String> = partitions.iter().take(NAMES_MAX).map(ToString::to_string).collect();
-    match partitions.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
 }

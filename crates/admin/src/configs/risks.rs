@@ -8,6 +8,7 @@ use ottla_client::admin::NewTopic;
 use ottla_metadata::configs::delivery::{DELAY_MS, MODE, Timing};
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_metadata::topic_key;
+use ottla_model::lists::abridged;
 
 use crate::cautions::NEEDS_OFFSET;
 use crate::topics::{PartitionView, TopicView};
@@ -188,12 +189,9 @@ pub(super) fn readable(name: &str, value: &str) -> String {
 
 fn min_isr_risks(min: usize, topics: &[TopicView]) -> impl Iterator<Item = String> + use<> {
     let named = |is_affected: &dyn Fn(&PartitionView) -> bool| {
-        let mut affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_affected));
-        let names: Vec<_> = affected.by_ref().take(NAMED_MAX).map(|topic| topic.name.as_str()).collect();
-        match affected.count() {
-            0 => (!names.is_empty()).then(|| names.join(", ")),
-            more => Some(format!("{} and {more} more", names.join(", "))),
-        }
+        let affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_affected));
+        let names = abridged(affected.map(|topic| &topic.name), NAMED_MAX);
+        (!names.is_empty()).then_some(names)
     };
     let failing = named(&|it| it.isr.len() < min.min(it.replicas.len())).map(|names| {
         format!("in {names}, writes with acks=all will fail, because fewer than {min} replicas are in sync")

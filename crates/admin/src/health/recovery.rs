@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::metadata::PartitionMetadata;
 use ottla_client::{Client, Target};
+use ottla_model::lists::abridged;
 use ottla_model::{NodeId, TopicPartition};
 use ottla_protocol::api::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsRequestCursor, TopicRequest,
@@ -73,23 +74,20 @@ pub fn problems(health: &Health) -> Vec<String> {
             waits.entry((!elr.is_empty(), awaited)).or_default().push(of.to_string());
         }
     }
-    let lines = waits.into_iter().take(NAMED_MAX).map(|((are_eligible, brokers), mut names)| {
-        let more = names.split_off(names.len().min(NAMED_MAX)).len();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let lines = waits.into_iter().take(NAMED_MAX).map(|((are_eligible, brokers), names)| {
+        let names = abridged(names, NAMED_MAX);
         let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
         if are_eligible {
             return format!(
-                "the election for {}{more} waits for an eligible leader replica, on {noun} {}; the wait has no end, so \
+                "the election for {names} waits for an eligible leader replica, on {noun} {}; the wait has no end, so \
                  start such a broker, or run `ottla elect unclean`, which can lose records",
-                names.join(", "),
                 list(&Vec::from_iter(brokers))
             );
         }
         format!(
-            "the election of the best log for {}{more} waits for {noun} {}; it ends after \
+            "the election of the best log for {names} waits for {noun} {}; it ends after \
              unclean.recovery.timeout.ms if the last known leader is running, or at once with `ottla elect unclean`, \
              which can lose records",
-            names.join(", "),
             list(&Vec::from_iter(brokers))
         )
     });
@@ -105,13 +103,11 @@ fn lost_logs(health: &Health) -> Option<String> {
     let brokers = Vec::from_iter(BTreeSet::from_iter(lost.iter().map(|it| it.node)));
     lost.sort_by_key(|it| it.partition.topic.starts_with("__"));
     lost.dedup_by_key(|it| it.partition.clone());
-    let names = Vec::from_iter(lost.iter().take(NAMED_MAX).map(|it| it.partition.to_string())).join(", ");
-    let more =
-        if lost.len() > NAMED_MAX { format!(" and {} more", lost.len() - NAMED_MAX) } else { String::new() };
+    let names = abridged(lost.iter().map(|it| &it.partition), NAMED_MAX);
     let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
     (!lost.is_empty()).then(|| {
         format!(
-            "committed records of {names}{more} may be lost with the logs on {noun} {}; restore those logs, or start \
+            "committed records of {names} may be lost with the logs on {noun} {}; restore those logs, or start \
              all brokers and continue without the records: `ottla elect unclean --all`",
             list(&brokers)
         )

@@ -2,18 +2,16 @@
 
 use std::fmt::Display;
 
+use ottla_model::lists::abridged;
+
 /// The most items that a sentence names.
 const NAMED_MAX: usize = 20;
 
 /// Returns `broker 1`, `brokers 1, 2`, or the first items and the number of the others.
 pub fn named(noun: &str, items: impl IntoIterator<Item = impl Display>) -> String {
-    let mut items = items.into_iter();
-    let first: Vec<_> = items.by_ref().take(NAMED_MAX).map(|item| item.to_string()).collect();
-    let plural = if first.len() == 1 { "" } else { "s" };
-    match items.count() {
-        0 => format!("{noun}{plural} {}", first.join(", ")),
-        more => format!("{noun}s {} and {more} more", first.join(", ")),
-    }
+    let items = Vec::from_iter(items);
+    let plural = if items.len() == 1 { "" } else { "s" };
+    format!("{noun}{plural} {}", abridged(items, NAMED_MAX))
 }
 
 /// Returns `1 move` or `2 moves`.

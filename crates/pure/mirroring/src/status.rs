@@ -5,6 +5,7 @@
 //! a mirror; those are not stored.
 
 use ottla_metadata::mirrors::PartitionSet;
+use ottla_model::lists::{abridged, and_more};
 
 use crate::snapshot::TopicConfigs;
 
@@ -183,7 +184,7 @@ findings! {
 impl Finding {
     /// Returns the finding as one line.
     pub fn describe(self, items: &Items) -> String {
-        let more = if items.omitted > 0 { format!(" and {} more", items.omitted) } else { String::new() };
+        let more = and_more(items.omitted);
         let is_prose = items.listed.iter().any(|item| item.contains(' '));
         format!("{}: {}{more}", self.text(), items.listed.join(if is_prose { "; " } else { ", " }))
     }
@@ -234,12 +235,7 @@ impl Items {
 /// Joins the first few names, and counts the others.
 pub fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
     const SHOWN_MAX: usize = 10;
-    let mut names = names.into_iter();
-    let shown: Vec<_> = names.by_ref().take(SHOWN_MAX).map(|name| name.to_string()).collect();
-    match names.count() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
+    abridged(names.into_iter().map(|name| name.to_string()), SHOWN_MAX)
 }
 
 #[cfg(test)]

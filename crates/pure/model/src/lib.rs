@@ -9,6 +9,7 @@ mod config_resource;
 mod error_code;
 pub mod hash;
 mod ids;
+pub mod lists;
 mod offset;
 pub mod properties;
 pub mod random;

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use ottla_auth::acl::{Operation, ResourceType};
+use ottla_model::lists::abridged;
 use ottla_runtime::log_levels::AUDIT;
 use tracing::Level;
 
@@ -107,12 +108,7 @@ pub fn principal_of(context: &RequestContext) -> String {
 /// Returns the first groups of the sender, if it has any.
 fn groups_of(context: &RequestContext) -> Option<String> {
     let groups = &context.principal.groups;
-    let shown = Vec::from_iter(groups.iter().take(GROUPS_SHOWN_MAX).map(field)).join(", ");
-    match groups.len() {
-        0 => None,
-        1..=GROUPS_SHOWN_MAX => Some(shown),
-        count => Some(format!("{shown} and {} more", count - GROUPS_SHOWN_MAX)),
-    }
+    (!groups.is_empty()).then(|| abridged(groups.iter().map(field), GROUPS_SHOWN_MAX))
 }
 
 fn field(value: impl fmt::Display) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::{ConfigResource, ConfigsImage};
 use ottla_metadata::{configs, mirrors};
+use ottla_model::lists::and_more;
 use ottla_model::{ConfigResourceType, NodeId};
 
 use super::authorizer::POLICY_CONFIGS;
@@ -49,11 +50,9 @@ pub fn ignored_dynamic_configs<'a>(
     }
     let warnings = found.into_iter().map(|((kind, name, why), resources)| {
         let first = if resources[0].is_empty() { "default" } else { resources[0] };
-        let others = match resources.len() - 1 {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
-        let (first, name) = (first.escape_debug(), name.escape_debug());
+        let first = first.escape_debug();
+        let others = and_more(resources.len() - 1);
+        let name = name.escape_debug();
         format!("{kind} {first}{others}: the dynamic config {name} {why} and is ignored")
     });
     warnings.collect()

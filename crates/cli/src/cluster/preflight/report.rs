@@ -6,6 +6,7 @@ use std::fmt::Display;
 use anyhow::Result;
 use ottla_commands::exit::{self, Reported};
 use ottla_commands::table::{Format, print_json};
+use ottla_model::lists::abridged;
 use serde_json::json;
 
 /// The subject of findings about the whole cluster.
@@ -106,10 +107,9 @@ impl Report {
 impl Display for Report {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for ((severity, message, remedy), subjects) in &self.findings {
-            let (listed, others) = subjects.split_at(subjects.len().min(SUBJECTS_MAX));
-            let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+            let subjects = abridged(subjects, SUBJECTS_MAX);
             // The text comes partly from the cluster, and must not control the terminal.
-            let line = format!("{}{more}: {message}", listed.join(", ")).replace(char::is_control, " ");
+            let line = format!("{subjects}: {message}").replace(char::is_control, " ");
             writeln!(f, "{}: {line}\n  remedy: {remedy}", severity.name())?;
         }
         let [blockers, warnings, unchecked] =

@@ -9,6 +9,7 @@ use ottla_controller::invalid_topic_name;
 use ottla_coordinator::group::{GroupError, Request, StreamsHeartbeatOutcome, validate_streams_heartbeat};
 use ottla_metadata::features::STREAMS_VERSION;
 use ottla_model::ErrorCode;
+use ottla_model::lists::abridged;
 use ottla_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Topology,
 };
@@ -121,11 +122,9 @@ fn create_missing_topics(
     let backoff_ms = BACKOFF_HEARTBEATS * i64::from(outcome.response.heartbeat_interval_ms);
     let send = |request| create_for_client(Arc::clone(broker), context.clone(), request);
     let errors = broker.auto_topics.create_with_backoff(topics, context.requester(), backoff_ms, send);
-    let named: Vec<String> =
-        errors.iter().take(NAMED_ERRORS_MAX).map(|(name, error)| format!("{name} ({error})")).collect();
-    match errors.len() - named.len() {
-        _ if named.is_empty() => Ok(()),
-        0 => Err(format!("Creation failed: {}.", named.join(", "))),
-        others => Err(format!("Creation failed: {} and {others} more.", named.join(", "))),
+    if errors.is_empty() {
+        return Ok(());
     }
+    let errors = errors.iter().map(|(name, error)| format!("{name} ({error})"));
+    Err(format!("Creation failed: {}.", abridged(errors, NAMED_ERRORS_MAX)))
 }
