@@ -15,6 +15,7 @@ use ottla_client::blocking::Admin;
 use ottla_commands::exit::Usage;
 use ottla_commands::terminal_log;
 use ottla_server::development::{self, ADMIN, GeneratedSecurity, SecurityOptions};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::oneshot;
 use tracing::info;
 
@@ -88,12 +89,10 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 
 /// Returns the configs of `--tiered`.
 fn tiering_overrides(data: &Path) -> Result<[String; 5]> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_');
     let data = std::path::absolute(data).with_context(|| format!("resolve {}", data.display()))?;
-    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/-._".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    let path: String = beside(&data, "-tier").as_os_str().as_encoded_bytes().iter().map(escape).collect();
+    let tier = beside(&data, "-tier");
+    let path = percent_encode(tier.as_os_str().as_encoded_bytes(), ESCAPED);
     Ok([
         "remote.log.storage.system.enable=true".to_owned(),
         format!("remote.storage.url=file://{path}"),

@@ -171,10 +171,5 @@ impl Request {
 
 /// Encodes a value as `application/x-www-form-urlencoded`.
 fn encode(value: &str) -> String {
-    let encode_byte = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    value.bytes().map(encode_byte).collect()
+    form_urlencoded::byte_serialize(value.as_bytes()).collect()
 }

@@ -1,5 +1,7 @@
 //! The parts of a certificate and of its issuer by which its CRL is found and checked.
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+
 use crate::ber::{self, Malformed, Reader};
 use crate::certificate::{Certificate, DISTRIBUTION_POINTS, URI, quoted};
 use crate::name;
@@ -57,12 +59,9 @@ impl Subject {
     /// Returns the HTTP and HTTPS URLs of the distribution points, in printable ASCII.
     pub fn urls(&self) -> Vec<String> {
         // Windows CAs write their own names into URLs, with spaces.
-        let escape = |&byte: &u8| match byte.is_ascii_graphic() {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
+        const ESCAPED: &AsciiSet = &CONTROLS.add(b' ');
         let url = |(form, name): &PointName| {
-            let url: String = name.iter().map(escape).collect();
+            let url = percent_encode(name, ESCAPED).to_string();
             let (scheme, rest) = url.split_once("://").filter(|_| *form == URI)?;
             let scheme = ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
             Some(format!("{scheme}://{rest}"))
