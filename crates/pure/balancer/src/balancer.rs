@@ -47,6 +47,22 @@ struct Agenda {
     fingerprint: u64,
 }
 
+/// The decisions of a round, from which its status and the time of the next round follow.
+struct Decisions {
+    actions: Vec<Action>,
+    history: History,
+    /// The reassignments in progress that this instance has started or adopted.
+    own: BTreeSet<PartitionId>,
+    /// Why the first planned move that does not start must wait.
+    blocked: Option<String>,
+    /// Whether a move would have started, if the round were allowed to start any.
+    would_start: bool,
+    /// The number of partitions for which the actions request an election.
+    elections: usize,
+    /// Whether throttles that no move needs are being removed.
+    is_cleaning: bool,
+}
+
 /// One instance of the loop. `Balancer::default()` is a new one.
 #[derive(Debug, Default)]
 pub struct Balancer {
@@ -90,71 +106,97 @@ impl Balancer {
         snapshot: &Snapshot,
         launch: Launch,
     ) -> Round {
+        let decisions = self.decide(now, config, snapshot, launch);
+        let (moves, is_awaiting) = self.progress(snapshot);
+        let next_in_ms = config.interval_ms.min(follow_up_ms(&decisions, &moves, is_awaiting));
+        let status = self.report(now, config, snapshot, &decisions, moves, is_awaiting);
+        self.last_round = Some(now);
+        Round { actions: decisions.actions, status, next_in_ms }
+    }
+
+    /// Learns from the snapshot, and chooses the requests of this round.
+    fn decide(
+        &mut self,
+        now: Monotonic,
+        config: &BalancerConfig,
+        snapshot: &Snapshot,
+        launch: Launch,
+    ) -> Decisions {
         self.throttles.configure(config.throttle_bytes_per_second);
         let mut history = self.memory.observe(now, config, snapshot);
         self.adopt(config, snapshot);
         history.pursuit = self.pursuit.clone();
-        let started = self
-            .memory
-            .started
-            .iter()
-            .filter(|(id, _)| snapshot.partition(**id).is_some_and(Partition::is_reassigning));
-        let own: BTreeSet<PartitionId> =
-            started.map(|(id, _)| id).chain(self.adopted.keys()).copied().collect();
+        let is_reassigning =
+            |id: &&PartitionId| snapshot.partition(**id).is_some_and(Partition::is_reassigning);
+        let started = self.memory.started.keys().filter(is_reassigning);
+        let own: BTreeSet<PartitionId> = started.chain(self.adopted.keys()).copied().collect();
+
         let cancels: Vec<Action> = own.iter().filter_map(|id| cancel(config, snapshot, *id)).collect();
         let launcher = Launcher::new(config, snapshot, &history, &own, std::iter::empty());
         let redirections: Vec<Action> =
             self.memory.started.values().flat_map(|it| launcher.redirect(&it.planned)).collect();
         let (starts, blocked) = self.choose_moves(now, config, snapshot, &own, &mut history, launch);
+        let has_planned_moves = self.agenda.as_ref().is_some_and(|it| !it.plan.moves.is_empty());
+        let would_start = launch == Launch::Nothing && has_planned_moves && blocked.is_none();
+        let throttles = self.throttles.reconcile(now, snapshot, &self.demand(config, snapshot, &starts));
+        let to_elect = self.elect(now, config, snapshot, &history);
+        let elections = to_elect.len();
 
-        let changes = self.throttles.reconcile(now, snapshot, &self.demand(config, snapshot, &starts));
-        let elections = self.elect(now, config, snapshot, &history);
-        let (moves, is_awaiting) = self.progress(snapshot);
-        let plan = &self.agenda.as_ref().expect("the moves were chosen from it").plan;
+        let mut actions = throttles.before;
+        actions.extend(cancels);
+        actions.extend(redirections);
+        for start in &starts {
+            actions.extend(start.target_dirs.iter().map(|dir| Action::placing(start, dir)));
+        }
+        actions.extend(starts.iter().map(Action::starting));
+        actions.extend((elections > 0).then_some(Action::ElectPreferred(to_elect)));
+        actions.extend(throttles.after);
+        Decisions {
+            actions,
+            history,
+            own,
+            blocked,
+            would_start,
+            elections,
+            is_cleaning: throttles.is_cleaning,
+        }
+    }
+
+    /// Returns the status after a round. It records the progress of `moves`, and consumes the last round's error.
+    fn report(
+        &mut self,
+        now: Monotonic,
+        config: &BalancerConfig,
+        snapshot: &Snapshot,
+        decisions: &Decisions,
+        moves: Vec<MoveProgress>,
+        is_awaiting: bool,
+    ) -> Status {
         let is_stalled = has_stalled(&mut self.lows, now, &moves);
-        let foreign = snapshot.partitions().filter(|(id, _, it)| it.is_reassigning() && !own.contains(id));
-        let is_lagging = |it: &Partition| it.isr.len() < it.replicas.len() && !it.is_reassigning();
-        let is_unmet =
+        let last_error = self.error.take();
+        let pause_error = self.memory.paused(now).next().map(|(_, pause)| pause.error.clone());
+        let plan = &self.agenda.as_ref().expect("the moves were chosen from it").plan;
+        let has_unmet_goal =
             plan.violations_after.iter().any(|(goal, count)| *goal > Goal::DiskLimit && *count > 0);
-        let lagging = snapshot.partitions().filter(|(_, _, it)| is_unmet && is_lagging(it));
-        let error = self.error.take();
+        let is_lagging = |it: &Partition| it.isr.len() < it.replicas.len() && !it.is_reassigning();
+        let lagging = snapshot.partitions().filter(|(_, _, it)| has_unmet_goal && is_lagging(it));
+        let foreign =
+            snapshot.partitions().filter(|(id, _, it)| it.is_reassigning() && !decisions.own.contains(id));
         let activity = Activity {
             plan,
             moves,
             is_stalled,
-            is_awaiting: is_awaiting
-                || (launch == Launch::Nothing && !plan.moves.is_empty() && blocked.is_none()),
-            elections: elections.len(),
-            is_cleaning: changes.is_cleaning,
+            is_awaiting: is_awaiting || decisions.would_start,
+            elections: decisions.elections,
+            is_cleaning: decisions.is_cleaning,
             is_outage: config.mode != Mode::Off && is_outage(snapshot),
-            is_holding: is_unmet && !history.held.is_empty(),
-            blocked,
-            error: self.memory.paused(now).next().map(|(_, pause)| pause.error.clone()).or(error),
+            is_holding: has_unmet_goal && !decisions.history.held.is_empty(),
+            blocked: decisions.blocked.clone(),
+            error: pause_error.or(last_error),
             foreign: foreign.map(|(_, topic, _)| topic.name.clone()).collect(),
             lagging: lagging.map(|(_, topic, _)| topic.name.clone()).collect(),
         };
-        let status = activity.status(config);
-
-        let mut actions = changes.before;
-        actions.extend(cancels);
-        actions.extend(redirections);
-        actions
-            .extend(starts.iter().flat_map(|it| it.target_dirs.iter().map(|dir| Action::placing(it, dir))));
-        actions.extend(starts.iter().map(Action::starting));
-        actions.extend((!elections.is_empty()).then_some(Action::ElectPreferred(elections)));
-        actions.extend(changes.after);
-        self.last_round = Some(now);
-        let is_soon = !actions.is_empty() || is_awaiting || changes.is_cleaning;
-        let is_watching =
-            history.held.len() > own.len() || status.moves.iter().any(|it| it.replicas == it.target);
-        let soonest = if is_soon {
-            FOLLOW_UP_MS
-        } else if is_watching {
-            SETTLE_MS
-        } else {
-            i64::MAX
-        };
-        Round { actions, status, next_in_ms: config.interval_ms.min(soonest) }
+        activity.status(config)
     }
 
     /// Finds the reassignments that have both marks and that this instance did not start.
@@ -348,6 +390,20 @@ pub fn status(config: &BalancerConfig, snapshot: &Snapshot) -> Status {
     // One snapshot cannot outwait a doubt about a partition's replicas.
     balancer.memory.observe(Monotonic(0), &BalancerConfig::default(), snapshot);
     balancer.round(Monotonic(SETTLE_MS), config, snapshot, Launch::Nothing).status
+}
+
+/// Returns how soon the next round is needed, whatever `balancer.interval.ms` says.
+fn follow_up_ms(decisions: &Decisions, moves: &[MoveProgress], is_awaiting: bool) -> i64 {
+    // The end of a reassignment starts a round. The end of a hold or of a move between directories does not.
+    let holds_others = decisions.history.held.len() > decisions.own.len();
+    let moves_between_dirs = moves.iter().any(|it| it.replicas == it.target);
+    if !decisions.actions.is_empty() || is_awaiting || decisions.is_cleaning {
+        FOLLOW_UP_MS
+    } else if holds_others || moves_between_dirs {
+        SETTLE_MS
+    } else {
+        i64::MAX
+    }
 }
 
 /// Cancels a move whose new replica is on a broker that is fenced or retiring, unless the partition relies on the new

@@ -68,6 +68,7 @@ impl Memory {
         self.pauses.retain(|id, pause| snapshot.partition(*id).is_some() && now - pause.until < PAUSE_MAX_MS);
         self.moved.retain(|_, (at, _)| now - *at < REST_MS);
         self.leaving.retain(|_, (at, _)| now - *at < DELETION_MS);
+        self.track_fenced(now, config, snapshot);
         let mut history = History { dead: self.dead(now, config, snapshot), ..History::default() };
         for (id, _, partition) in snapshot.partitions() {
             if partition.is_reassigning() {
@@ -89,7 +90,8 @@ impl Memory {
                 *history.freed.entry((*broker, *dir)).or_default() += bytes;
             }
         }
-        history.held = self.doubtful(now, snapshot);
+        self.track_oversized(now, snapshot);
+        history.held = self.unsettled(now, snapshot);
         history.held.extend(self.paused(now).map(|(id, _)| *id));
         history.resting = self.moved.keys().copied().collect();
         if config.mode != Mode::Off {
@@ -99,11 +101,16 @@ impl Memory {
         history
     }
 
-    /// Returns the brokers to replace: none while more than a third are fenced.
-    fn dead(&mut self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) -> BTreeSet<NodeId> {
+    /// Records since when each broker with replicas has been fenced. Brokers in maintenance are left out.
+    fn track_fenced(&mut self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) {
         let fenced = fenced_with_replicas(snapshot);
         let since = |id: &NodeId| (*id, self.fenced_since.get(id).copied().unwrap_or(now));
         self.fenced_since = fenced.difference(&config.maintenance_brokers).map(since).collect();
+    }
+
+    /// Returns the brokers that have been fenced for so long that their replicas must move. Returns none while more
+    /// than a third of the brokers are fenced.
+    fn dead(&self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) -> BTreeSet<NodeId> {
         let timeout_ms =
             config.dead_broker_timeout_ms.filter(|_| config.mode != Mode::Off && !is_outage(snapshot));
         let dead =
@@ -111,9 +118,9 @@ impl Memory {
         dead.map(|(id, _)| *id).collect()
     }
 
-    /// Returns the partitions whose metadata may be from the middle of a reassignment that has ended. A move that is
-    /// planned from such replicas would change the replication factor.
-    fn doubtful(&mut self, now: Monotonic, snapshot: &Snapshot) -> BTreeSet<PartitionId> {
+    /// Records since when each partition has had more replicas than another partition of its topic, without being
+    /// reassigned.
+    fn track_oversized(&mut self, now: Monotonic, snapshot: &Snapshot) {
         let mut oversized = BTreeMap::new();
         for (topic_id, topic) in &snapshot.topics {
             let fewest = topic.partitions.values().map(|it| it.replicas.len()).min().unwrap_or(0);
@@ -125,11 +132,19 @@ impl Memory {
             }
         }
         self.oversized_since = oversized;
+    }
+
+    /// Returns the partitions whose metadata may still be from the middle of a reassignment that has ended. A move that
+    /// is planned from such a replica list would change the replication factor.
+    ///
+    /// A partition is suspect for [`SETTLE_MS`] in two cases: its reassignment has ended but its replica list has not
+    /// changed, or it has more replicas than another partition of its topic.
+    fn unsettled(&self, now: Monotonic, snapshot: &Snapshot) -> BTreeSet<PartitionId> {
         let unchanged = self.moved.iter().filter(|(id, (_, replicas))| {
             snapshot.partition(**id).is_some_and(|it| !it.is_reassigning() && it.replicas == *replicas)
         });
-        let all = unchanged.map(|(id, (at, _))| (id, at)).chain(&self.oversized_since);
-        all.filter(|(_, at)| now - **at < SETTLE_MS).map(|(id, _)| *id).collect()
+        let suspects = unchanged.map(|(id, (since, _))| (id, since)).chain(&self.oversized_since);
+        suspects.filter(|(_, since)| now - **since < SETTLE_MS).map(|(id, _)| *id).collect()
     }
 
     pub fn paused(&self, now: Monotonic) -> impl Iterator<Item = (&PartitionId, &Pause)> {
