@@ -1,4 +1,7 @@
-//! The catalog, whose atomic comparison is the only fence between writers.
+//! The catalog, which knows the current version of each table.
+//!
+//! A commit succeeds only if the table has not changed since the writer loaded it. Nothing else fences concurrent
+//! writers.
 
 mod directory;
 mod http;
@@ -31,15 +34,17 @@ enum Kind {
 /// A table as a catalog has returned it.
 pub struct Version {
     pub metadata: TableMetadata,
-    /// The number of its file in a directory catalog.
+    /// The N of the file `v<N>.metadata.json`, in a directory catalog.
     number: u64,
-    /// The size of its file, or of the response.
+    /// The size of the metadata file, or of the REST catalog's response.
     bytes: usize,
 }
 
 impl Version {
-    /// Returns the size of the snapshots that must expire early, so that the table stays loadable. It includes a
-    /// reserve, because each expiry reads the manifest lists of all snapshots.
+    /// Returns how many bytes of snapshots must expire early, so that the table's metadata stays small enough to load.
+    ///
+    /// The result shrinks the metadata to three quarters of its limit. That keeps early expiries rare, which matters
+    /// because each one reads the manifest lists of all snapshots.
     pub fn excess_bytes(&self) -> usize {
         if self.bytes > METADATA_BYTES_MAX { self.bytes - METADATA_BYTES_MAX / 4 * 3 } else { 0 }
     }
@@ -67,7 +72,7 @@ impl Catalog {
 
     /// Returns the current version, or `None` if the catalog states that it has no such table. Changes nothing.
     ///
-    /// [`Error::NotFound`] usually means the same, but proves nothing.
+    /// [`Error::NotFound`] usually also means that the table does not exist, but the response does not prove it.
     pub async fn load(&self, table: &str) -> Result<Option<Version>> {
         match &self.kind {
             Kind::Directory(it) => it.load(table).await,
@@ -75,7 +80,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the current version of a table that has existed, and completes a commit that was interrupted.
+    /// Returns the current version of a table that is known to have existed. In a directory catalog it also updates the
+    /// version hint, which an interrupted commit may have left behind.
     pub async fn reload(&self, table: &str) -> Result<Version> {
         let version = self.load(table).await?.ok_or_else(|| Error::Dropped(table.to_owned()))?;
         if let Kind::Directory(it) = &self.kind {

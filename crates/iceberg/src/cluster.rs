@@ -35,7 +35,7 @@ pub struct Topic {
 
 #[derive(Default)]
 pub struct Unlisted {
-    /// This user may not describe them.
+    /// The topics that this user may not describe.
     pub denied: Vec<String>,
     pub missing: Vec<String>,
 }
@@ -82,7 +82,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Returns the topics that a pattern like `a|b` names, but a listing omits.
+    /// Returns the topics that a pattern such as `a|b` names literally, but that the cluster's metadata does not list.
     pub async fn unlisted(&self, pattern: &Pattern) -> Result<Unlisted> {
         let (client, text) = (self.admin.client(), pattern.as_str().replace("[.]", ".").replace("\\.", "."));
         let is_name = |name: &&str| name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
@@ -142,7 +142,8 @@ impl Cluster {
         self.complete(topic, self.consumer()?.end_offsets(&topic.partitions).await?)
     }
 
-    /// Offsets are requested by name, so they could be those of a topic that was created again meanwhile.
+    /// Returns the offsets by partition, or fails if some are missing or the topic has changed. ListOffsets addresses a
+    /// topic by name, so its results could belong to a topic that was recreated in the meantime.
     fn complete(&self, topic: &Topic, found: BTreeMap<TopicPartition, Offset>) -> Result<ByPartition> {
         let is_same = self.topic(&topic.source.topic)?.is_some_and(|now| now.source == topic.source);
         if !is_same || found.len() != topic.partitions.len() {

@@ -87,14 +87,14 @@ pub(crate) enum InvalidAction {
 
 #[derive(Clone)]
 pub(crate) struct RestConfig {
-    /// Without a final slash.
+    /// The catalog's URL, without a final slash.
     pub uri: String,
     pub warehouse: Option<String>,
     pub token: Option<Secret>,
     pub credential: Option<Secret>,
     pub token_uri: String,
     pub scope: String,
-    /// The service and the region.
+    /// The AWS service and region for which requests are signed.
     pub signing: Option<(String, String)>,
 }
 
@@ -159,7 +159,8 @@ impl Config {
         Ok((config, warnings))
     }
 
-    /// Returns the config of a run that copies only one topic, up to `ends`, and can run beside another.
+    /// Returns the config of a run that copies only one topic, up to `ends`. It has no metrics listener, so that it can
+    /// run concurrently with a regular run.
     pub(crate) fn only(self, topic: &str, ends: BTreeMap<i32, i64>) -> Result<Self> {
         let topics =
             Pattern::new(&topic.replace('.', "[.]"), Dialect::Java).map_err(|it| invalid("topics", it))?;
@@ -184,7 +185,10 @@ fn is_known(key: &str) -> bool {
     keys().any(|it| it == key) || overridden_topic(key).is_some()
 }
 
-/// A client only warns of an unknown name, but a lost mode or endpoint would put the wrong rows in the wrong place.
+/// Returns whether an unknown name looks like a misspelled config of the writer or of the store.
+///
+/// Such a name must be an error. The client would only warn about it, and an ignored mode or endpoint would write the
+/// wrong rows, or write them to the wrong place.
 fn resembles_own(name: &str) -> bool {
     let lower = name.to_lowercase();
     lower.contains("iceberg") && !lower.starts_with("config.providers")
@@ -249,7 +253,7 @@ fn store(pairs: &[(String, String)]) -> Result<StoreConfig> {
     }
 }
 
-/// The values by their names after the prefix.
+/// The values of the `iceberg.` configs, by their names without that prefix.
 #[derive(Default)]
 struct Values(BTreeMap<String, String>);
 

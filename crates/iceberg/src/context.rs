@@ -17,9 +17,10 @@ use crate::reader::Turns;
 /// When a run ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// Only when all tables have stopped. Later topics are copied too.
+    /// The run ends only when all tables have stopped. Topics that are created later are copied too.
     Stopped,
-    /// When the tables have reached the last stable offsets of its start, however long the brokers withhold records.
+    /// The run ends when the tables have reached the last stable offsets from the start of the run. It waits however
+    /// long the brokers withhold records.
     End,
 }
 
@@ -45,7 +46,8 @@ impl Context {
         Some(Decoder::new(registry, topic, self.config.of_topic(topic).converts_times))
     }
 
-    /// Returns the kind of error for something that users have yet to provide. A run with an end does not wait for it.
+    /// Returns the constructor of the error for a missing prerequisite, such as a subject in the registry. A run
+    /// without an end waits for the prerequisite as in an outage; a run with an end fails.
     pub fn missing(&self) -> fn(String) -> Error {
         if self.until == Until::End { Error::Permanent } else { Error::Outage }
     }

@@ -21,7 +21,7 @@ pub struct Converter<'a> {
     topic: &'a Arc<str>,
     config: &'a TopicConfig,
     decoder: Option<Decoder>,
-    /// The layout of the decoder's plans.
+    /// The table layout for which the decoder's cached plans were built.
     planned_for: Weak<Layout>,
     invalid: Warned,
     incomplete: Warned,
@@ -41,12 +41,13 @@ impl<'a> Converter<'a> {
         }
     }
 
-    /// Frees the memory that only a reading table needs.
+    /// Frees the decoder's caches, which a table needs only while it reads.
     pub fn clear(&mut self) {
         self.decoder.iter_mut().for_each(Decoder::clear);
     }
 
-    /// Adds the records before `ends` to a table. After an error, its offsets are those after the last added record.
+    /// Adds the records before `ends` to a table. After an error, the table's offsets point just past the last record
+    /// that was added.
     pub async fn add(
         &mut self,
         batches: &[EncodedBatch],

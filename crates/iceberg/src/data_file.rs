@@ -19,10 +19,11 @@ use parquet::schema::types::{Type, TypePtr};
 
 /// The most column chunks of a file, whose metadata stays in memory until its end.
 const CHUNKS_MAX: usize = 10_000;
-/// The columns that have bounds in a manifest, as in Iceberg's Java library.
+/// The most columns that get bounds in a manifest, as in Iceberg's Java library.
 const METRICS_COLUMNS_MAX: usize = 100;
 const PAGE_BYTES: usize = 256 << 10;
-/// A column with more distinct values is stored plainly, and no longer hashed.
+/// The size limit of a column's dictionary. Past it, the column's values are stored in plain encoding and are no longer
+/// hashed.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 
 /// Converts rows to a file of about an eighth of `buffer_bytes` at most, and leaves the others in `rows`.
@@ -40,7 +41,8 @@ pub fn build(
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_statistics_truncate_length(Some(BOUND_BYTES_MAX));
     let schema = Type::group_type_builder("table").with_fields(types(&layout.columns)?).build()?;
-    // Growing would copy the file. Incompressible rows need a little more than their own size.
+    // Reserve the whole file at once, because growing the vector would copy it. Incompressible rows need a little more
+    // than their own size.
     let size = rows.bytes().min(file_bytes + file_bytes / 2);
     let out = Vec::with_capacity(size + size / 32);
     let mut writer = SerializedFileWriter::new(out, schema.into(), properties.build().into())?;
@@ -157,7 +159,8 @@ fn write(column: &mut ColumnWriter<'_>, cells: Cells) -> Result<usize> {
     }
 }
 
-/// Combines the statistics of a column's chunks. If one has values but no usable bounds, the column has none.
+/// Combines the statistics of a column's chunks. If any chunk has values but no usable bounds, the column gets no
+/// metrics.
 fn metrics(groups: &[RowGroupMetaData], index: usize, column: &Column) -> Option<ColumnMetrics> {
     let (Kind::Scalar(scalar), false) = (column.kind, column.metrics == Metrics::None) else { return None };
     let is_real = matches!(scalar, Scalar::Float | Scalar::Double);
@@ -169,7 +172,8 @@ fn metrics(groups: &[RowGroupMetaData], index: usize, column: &Column) -> Option
         if own_nulls == chunk.num_values() {
             continue;
         } else if is_real && statistics.nan_count_opt() != Some(0) {
-            // Engines disagree about where NaN sorts, and one that ignores its count would skip the file.
+            // Query engines disagree about where NaN sorts. An engine that ignores the NaN count could wrongly skip the
+            // file because of its bounds.
             return None;
         }
         for bound in [statistics.min_bytes_opt(), statistics.max_bytes_opt()] {

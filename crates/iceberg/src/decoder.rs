@@ -1,7 +1,8 @@
 //! The schemas of one topic's records, and their plans.
 //!
-//! A row with an error stays in its table, so a schema counts as unusable only if a registry that works says so twice,
-//! [`CONFIRMATION_DELAY`] apart. That verdict holds only for the records that existed before it.
+//! A record whose schema is unusable becomes an error row, and that row stays in the table. A schema therefore counts
+//! as unusable only if a working registry reports that twice, [`CONFIRMATION_DELAY`] apart. This *verdict* applies only
+//! to the records that existed before it, because the schema may still be registered later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,11 +26,11 @@ use crate::system::blocking;
 
 /// The time that an instance of a registry gets to learn of a new schema.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
-/// The most ids that share one such wait.
+/// The most schema ids that are confirmed together, after a single [`CONFIRMATION_DELAY`].
 const CONFIRMED_AT_ONCE_MAX: usize = 20_000;
 /// The most verdicts that are kept for later fetches.
 const VERDICTS_KEPT_MAX: usize = 1000;
-/// The memory of a reading table's schemas, and that of its plans.
+/// The size limit of each of a table's two caches: that of schemas and that of plans.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 /// The most memory that a plan needs for one type.
 const PLAN_BYTES_PER_SHAPE: usize = 512;
@@ -55,7 +56,7 @@ pub struct Decoder {
     latest: Option<SchemaKey>,
     schemas: Cache<SchemaKey, Loaded>,
     plans: Cache<PlanKey, Result<Plan, Invalid>>,
-    /// The cause, and the end offsets of the records that it holds for.
+    /// The verdicts: why each schema is unusable, and the end offsets of the records to which that applies.
     unusable: BTreeMap<SchemaKey, (Invalid, Arc<ByPartition>)>,
     loads: u64,
 }
@@ -64,7 +65,8 @@ struct Loaded {
     schema: Arc<Schema>,
     /// The value of `kafka_schema`.
     name: String,
-    /// A registry that was replaced may have another schema under this id, which the old plans do not fit.
+    /// The number of this load, which keys the schema's plans. A replaced registry may return another schema for the
+    /// same id, and the old plans would not fit that schema.
     load: u64,
 }
 
@@ -110,7 +112,7 @@ impl Decoder {
         }
     }
 
-    /// Frees the memory that only a reading table needs.
+    /// Frees the cached schemas and plans, which a table needs only while it reads.
     pub fn clear(&mut self) {
         self.schemas = Cache::new(CACHE_BYTES_MAX);
         self.clear_plans();
@@ -184,20 +186,21 @@ impl Decoder {
         }
     }
 
-    /// Sets the plan for a tree of this many types.
+    /// Caches a plan. `shapes` is the number of types in the value's shape, from which the plan's memory is estimated.
     pub fn set_plan(&mut self, key: PlanKey, shapes: usize, plan: Result<Plan, Invalid>) {
         self.plans.insert(key, plan, shapes * PLAN_BYTES_PER_SHAPE);
     }
 
-    /// Makes the subject's latest version the schema of all records. Called after a fetch, it is never older than they
-    /// are. `missing` builds the error for a subject without versions.
+    /// Makes the subject's latest version the schema of all records. Call it after each fetch, so that the version is
+    /// never older than the fetched records. `missing` builds the error for a subject without versions.
     pub async fn use_latest(&mut self, missing: fn(String) -> Error) -> Result<()> {
         for delay in [Duration::ZERO, Timer::SchemaConfirmation.or(CONFIRMATION_DELAY)] {
             tokio::time::sleep(delay).await;
             let (client, subject) = (self.registry.client.clone(), self.subject.clone());
             match blocking(move || client.version(&subject, Selector::Latest, Deleted::Hidden)).await {
                 Err(error) if is_verdict(&error) => {}
-                // Another version would not fail, but put the values into the wrong columns.
+                // Reading Avro with another version than the writer's would not fail. It would put the values into the
+                // wrong columns.
                 Ok(found) if found.definition.format == Format::Avro && found.version > 1 => {
                     return Err(Error::Permanent(format!(
                         "{} has several versions, and an Avro value can be read only with the one that wrote it; \
@@ -214,7 +217,8 @@ impl Decoder {
         )))
     }
 
-    /// Loads a schema. If it is unusable, confirms that together with the other schemas of the fetch.
+    /// Loads a schema. If the registry reports it as unusable, waits and queries again. The other schemas of the fetch
+    /// are checked in the same step, so that they share the wait.
     pub async fn load(&mut self, key: SchemaKey, upcoming: Upcoming<'_>) -> Result<()> {
         if self.fetch(key).await?.is_none() {
             return Ok(());
@@ -264,7 +268,8 @@ impl Decoder {
         (keys, Arc::new(ends))
     }
 
-    /// Returns the cause if the registry says that the schema is unusable.
+    /// Fetches a schema into the cache. Returns the cause if the registry reports that the schema is unknown or
+    /// unusable.
     async fn fetch(&mut self, key: SchemaKey) -> Result<Option<Invalid>> {
         if self.schemas.get(&key).is_some() {
             return Ok(None);
@@ -287,8 +292,8 @@ impl Decoder {
     }
 }
 
-/// Returns whether a registry has judged the schema or the subject. A status without one of the API's longer codes may
-/// come from a proxy or a wrong URL.
+/// Returns whether an error is the registry's own statement about the schema or the subject. A bare HTTP status,
+/// without one of the API's longer error codes, may come from a proxy or a wrong URL instead.
 fn is_verdict(error: &RegistryError) -> bool {
     error.is_specific() && error.code().is_none_or(|code| code >= 1000)
 }

@@ -19,8 +19,8 @@ pub enum Error {
     /// A repetition would fail too, until an operator acts. The table stops.
     #[error("{0}")]
     Permanent(String),
-    /// The log has been truncated below the table's next offset. That holds until an adoption, whatever the log shows
-    /// later.
+    /// The log has been truncated below the table's next offset. The table stays stopped until `ottla iceberg adopt`
+    /// runs, even if the log grows past that offset again.
     #[error("{0}")]
     Diverged(String),
     /// A record is invalid, and the config demands a stop.
@@ -36,13 +36,14 @@ pub enum Error {
     /// The catalog states that a table which has existed is gone.
     #[error("the table {0} no longer exists; a restart copies the topic to a new one")]
     Dropped(String),
-    /// The catalog has not found a table, but does not state that it is missing in the way that Java's does.
+    /// The catalog has not found a table, but its response lacks the error type of Iceberg's Java catalog, which would
+    /// prove that the table does not exist.
     #[error("{0}")]
     NotFound(String),
     /// The catalog has another table under the name.
     #[error("the table has been replaced by another of the same name")]
     Replaced,
-    /// A server has refused a request. The table stops, but that may end by itself.
+    /// A server has rejected a request. The table stops, but a later attempt may succeed without an operator.
     #[error("{0}")]
     Refused(String),
     /// A config cannot be used.
@@ -60,8 +61,8 @@ impl Error {
             Self::Changed(_) | Self::Outage(_) => false,
             Self::Permanent(_) | Self::InvalidRecord { .. } | Self::Replaced | Self::Config(_) => true,
             Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_) | Self::Diverged(_) => true,
-            // A login that has worked fails while an identity provider is down. A consumer whose topic has been created
-            // again has no position, and the next step finds the cause.
+            // Both errors can pass. Authentication fails while an identity provider is down. `Invalid` comes from a
+            // consumer that has no position because its topic was recreated, and the next step detects that.
             Self::Client(Authentication { .. } | Invalid(_)) => false,
             Self::Client(error) => {
                 !error.is_retriable() && error.code() != Some(ErrorCode::UnknownServerError)
@@ -69,12 +70,13 @@ impl Error {
         }
     }
 
-    /// Returns whether a server's next response may be another one, although no operator has acted.
+    /// Returns whether the error is a server's response that may differ on the next attempt, without any action of an
+    /// operator.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_) | Self::Dropped(_) | Self::NotFound(_))
     }
 
-    /// Returns the text for those who may not read the topic.
+    /// Returns the message without any content of records, for users who may not read the topic.
     pub(crate) fn without_records(&self) -> String {
         match self.clone() {
             Self::InvalidRecord { place, is_confidential: true, .. } => {

@@ -104,7 +104,7 @@ impl Files {
         Ok(store.delete(key).await?)
     }
 
-    /// Returns the rest of each URL that starts with `prefix`.
+    /// Lists the URLs that start with `prefix`, and returns each without that prefix.
     pub async fn list(&self, prefix: &str) -> Result<Vec<String>> {
         let (store, key) = self.locate(prefix)?;
         Ok(store.list(key).await?.into_iter().map(|(found, _)| found[key.len()..].to_owned()).collect())

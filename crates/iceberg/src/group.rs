@@ -1,7 +1,8 @@
 //! The group `ottla-iceberg`. Its offsets show the lag to other tools, and are never a table's position.
 //!
-//! The metadata of a topic's first offset has the reason why a writer has stopped the table, for `status`. It is not
-//! stored in the table, whose catalog or store may be that reason.
+//! When a writer stops a table, it stores the reason in the metadata of the offset that it commits for partition 0.
+//! `ottla iceberg status` reads it there. The reason is not stored in the table, because a failure of the catalog or
+//! the store may be what stopped it.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub struct Group {
     destination: String,
 }
 
-/// A stop that a writer has stored.
+/// The time and the reason of a table's stop, as a writer has stored them in the group.
 #[derive(Clone, Debug)]
 pub struct Stop {
     /// The time of the last attempt.
@@ -38,7 +39,7 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// Returns whether a table has these offsets from a later commit.
+    /// Returns whether the table has committed again since this stop. `offsets` are the table's current offsets.
     pub(crate) fn is_over(&self, offsets: &Offsets) -> bool {
         offsets.committed_ms > self.committed_ms.or(Some(self.at_ms))
     }
@@ -55,7 +56,7 @@ impl Group {
         Self { admin, destination: digest.as_ref()[..8].iter().map(|it| format!("{it:02x}")).collect() }
     }
 
-    /// Commits a table's offsets, which also removes a stored stop.
+    /// Commits a table's offsets to the group. That also removes a stored stop.
     pub async fn show_lag(&self, offsets: &Offsets) -> Result<(), String> {
         let topic = offsets.source.topic.as_str();
         let all = offsets

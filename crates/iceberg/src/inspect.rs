@@ -36,9 +36,9 @@ pub struct TableStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The time of the last commit of offsets.
     pub last_commit_ms: Option<i64>,
-    /// The reason why a run stops the table. The lag is then unknown.
+    /// The problem that would make a run stop the table. If there is one, the lag is unknown.
     pub problem: Option<Error>,
-    /// The reason why a writer has stopped the table, if only a writer can find it.
+    /// The stop that a writer has stored in the group. It covers the problems that only copying reveals.
     pub stop: Option<Stop>,
     /// What could not be checked.
     pub warning: Option<String>,
@@ -75,7 +75,8 @@ pub struct AdoptPlan {
     pub before: Option<Offsets>,
     /// The state afterwards.
     pub after: TableStatus,
-    /// The snapshot of the stored offsets, if the table has left it behind and still has it.
+    /// The id of the snapshot that the stored offsets belong to, if the table was rolled back past that snapshot and it
+    /// has not expired.
     pub rolled_back: Option<i64>,
     table: Table,
 }
@@ -138,7 +139,8 @@ impl Inspector {
         let Some(version) = version else { return Ok(status) };
         status.problem = status.problem.or(version.metadata.divergence().map(Error::Diverged));
         if status.problem.is_some() {
-            // The repair has to precede an adoption.
+            // If the table was rolled back and the topic's identity has changed too, report the rollback. It must be
+            // repaired before the topic can be adopted.
             let history = position::history(&self.catalog.files, &version.metadata).await;
             if offsets.source != topic.source && history.is_ok_and(|it| it.differs()) {
                 status.problem = Some(History::error(name).into());
@@ -151,7 +153,7 @@ impl Inspector {
         Ok(status)
     }
 
-    /// Makes the checks of a run and of its first commit.
+    /// Checks the table as a run would when it opens the table and makes its first commit.
     async fn check_table(&self, topic: &Topic, table: &TableMetadata, offsets: &Offsets) -> Result<History> {
         let files = &self.catalog.files;
         files.locate(&format!("{}/data", table.location))?;
@@ -189,8 +191,11 @@ impl Inspector {
         })
     }
 
-    /// Plans that a table takes the current ids of its topic, or with [`Restart::Rows`] the offsets of its rows. Fails
-    /// if kept offsets are past the topic's end, or if the topic has other records before them.
+    /// Plans an adoption, which binds a table to the current ids of its topic. With [`Restart::Rows`] it plans a
+    /// repair, which moves the table's offsets to where its rows end.
+    ///
+    /// Fails if offsets that are kept are past the topic's end, or if the topic's records before them differ from the
+    /// table's rows.
     pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
         let (is_forced, is_kept) =
             (restart == Restart::Forced, matches!(restart, Restart::Kept | Restart::Forced));
@@ -209,9 +214,11 @@ impl Inspector {
         }
         let history = position::history(&self.catalog.files, &version.metadata).await?;
         if is_kept && let Some(kept) = stored_offsets(&version.metadata, name)? {
-            // Restored properties would make it copy records twice.
+            // If the table's properties were restored from an older version, its rows are ahead of the kept offsets,
+            // and records would be copied twice.
             let ends = position::no_ends(&topic);
-            // An operator who adopts a new id may not know of the rollback, so it needs a repair first.
+            // An operator who adopts a new topic id may not know that the table was rolled back, so demand a repair
+            // first.
             if history.differs() && kept.source != topic.source
                 || position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends)
                     .await?
@@ -222,7 +229,7 @@ impl Inspector {
                 .keys()
                 .filter(|it| !after.positions.contains_key(it))
                 .try_for_each(|it| kept.check_end(*it, 0))?;
-            // The leader epochs are those of the earlier log.
+            // Keep the offsets but drop their leader epochs, which belong to the earlier log.
             after
                 .positions
                 .iter_mut()
@@ -245,7 +252,8 @@ impl Inspector {
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
         let mut status = TableStatus { warning, ..self.compare(&topic, &after).await? };
-        // The rows may be those of an earlier topic. The next run then asks for an adoption.
+        // A repair proceeds despite a problem, because the rows may be those of an earlier topic. The next run then
+        // demands an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
         if let Some(before) = before.as_ref().filter(|it| is_kept && !is_forced && it.source != topic.source)
         {
@@ -256,7 +264,8 @@ impl Inspector {
                 "the log has been truncated, so any new records before these offsets are skipped".into(),
             );
         } else if let Some(cause) = version.metadata.divergence().filter(|_| restart == Restart::Rows) {
-            // The commit would end the stop. That is right only after a rollback to rows that the topic still has.
+            // Committing the repair would clear the recorded divergence. That is right only if the table was rolled
+            // back to rows that the topic still has.
             let access = (&*self.catalog.files, &self.cluster);
             match last_rows::check(access, &version.metadata, &topic, &after).await {
                 Ok(None) if history.differs() => {}

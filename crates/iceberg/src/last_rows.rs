@@ -1,7 +1,7 @@
 //! Checks, before a table adopts a topic, that the topic has the record of each partition's last row.
 //!
-//! After an unplanned failover, a table can be ahead of the copy. Once producers have written there, the copy reaches
-//! the table's offsets with other records, which the table would skip.
+//! After an unplanned failover to a mirror, the table can be ahead of the mirror's topic. Once producers write to that
+//! topic, it reaches the table's offsets with different records, and the table would skip them.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,13 +23,13 @@ use crate::system::blocking;
 
 /// The time that the fetch of one record may take. It may come from tiered storage.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most bytes to which its batch is decompressed.
+/// The size limit of that record's batch after decompression.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// The rows with a partition's highest offset. There are several if the table has rows of an earlier log.
 type LastRows = BTreeMap<i32, (i64, Vec<StoredRecord>)>;
 
-/// What a topic has at the offset of a row.
+/// The result of comparing a row with the topic's record at the same offset.
 enum Comparison {
     Equal,
     Different,
@@ -39,8 +39,8 @@ enum Comparison {
     Unknown,
 }
 
-/// Fails if the topic has another record than the last row before one of the `offsets`. Returns a warning if a
-/// partition cannot be compared.
+/// Compares each partition's last row before `offsets` with the topic's record at the same offset, and fails if they
+/// differ. Returns a warning if a partition cannot be compared.
 pub async fn check(
     (files, cluster): (&Files, &Cluster),
     table: &TableMetadata,
@@ -48,7 +48,7 @@ pub async fn check(
     offsets: &Offsets,
 ) -> Result<Option<String>> {
     let (name, starts) = (&topic.source.topic, cluster.offsets(topic, OffsetSpec::Earliest).await?);
-    // Compaction explains a missing record, and so does a row of an earlier log.
+    // A row's record may legitimately be missing if the topic is compacted, or if the row comes from an earlier log.
     let may_lack_records = offsets.has_restarted == Some(true) || may_be_compacted(cluster, name).await;
     let last_rows = match find(files, table, offsets).await {
         // Another tool may write any format, and that must not prevent an adoption.
@@ -137,7 +137,8 @@ fn read_last(
     last.into_iter().map(read).collect()
 }
 
-/// Adds rows at an offset to those of the highest offset so far.
+/// Keeps only the rows with the highest offset. `rows` replace the kept rows if their offset is higher, and join them
+/// if it is equal.
 fn keep_last<T>((last, kept): &mut (i64, Vec<T>), offset: i64, rows: impl IntoIterator<Item = T>) {
     if offset > *last {
         *last = offset;

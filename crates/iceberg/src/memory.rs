@@ -1,7 +1,8 @@
 //! The memory that all tables share.
 //!
-//! No table waits for the rows of another, which may be stuck in an outage. At `iceberg.buffer.bytes`, the tables with
-//! at least the average write their largest buffer. A little above it, all do that exceed their part of an eighth.
+//! A table never waits for another table to free memory, because that table may be stuck in an outage. Instead, when
+//! the total reaches `iceberg.buffer.bytes`, each table that uses at least the average writes its largest buffer to a
+//! file. If the total still grows, smaller tables write too: each keeps only its part of one eighth of the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -13,24 +14,28 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::error::{Error, Result};
 use crate::system::OwnThread;
 
-/// The small data files that are built or uploaded at once, and the places that a large one takes. The allocator cannot
-/// make a file out of the memory that its rows have freed, so files in flight add to the buffer.
+/// The number of permits for data files that are being built or uploaded. A small file takes one permit.
+///
+/// The allocator cannot reuse the memory of a file's rows for the file itself, so files in flight need memory in
+/// addition to the buffer.
 const FILE_PLACES: usize = 16;
+/// The most permits that one large file takes.
 const LARGE_FILE_PLACES: usize = 12;
 /// Only one batch at a time is decompressed to more than this.
 pub const SMALL_BATCH_BYTES: usize = 4 << 20;
-/// The size that a decompressed batch may have with any buffer.
+/// The size that a decompressed batch may always have, however small `iceberg.buffer.bytes` is.
 const LARGE_BATCH_BYTES_MIN: usize = 64 << 20;
 
 pub struct Memory {
     /// `iceberg.buffer.bytes`.
     pub limit: usize,
-    /// Builds all data files. The allocator keeps what a thread has freed, so each of a pool would hold many megabytes.
+    /// The one thread that builds all data files. The allocator keeps the memory that a thread has freed, so each
+    /// thread of a pool would hold many megabytes.
     pub builder: OwnThread,
     large_batch: Semaphore,
     files: Semaphore,
     used: AtomicUsize,
-    /// The tables that use any.
+    /// The number of tables that currently use memory for rows.
     users: AtomicUsize,
 }
 

@@ -12,7 +12,8 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use crate::cluster::ByPartition;
 use crate::reader::distance;
 
-/// The lag is unknown if the high watermarks are older. It would stand still in an outage, like that of an idle topic.
+/// The age of the high watermarks beyond which the lag is reported as unknown. Otherwise the lag would stand still
+/// during an outage, and look like that of an idle topic.
 const ENDS_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A view of a [`run`](crate::run()). Clones share it.
@@ -23,10 +24,10 @@ pub struct Monitor(Arc<Mutex<BTreeMap<Arc<str>, TopicState>>>);
 pub(crate) struct TopicState {
     /// The last high watermarks that were listed.
     pub ends: ByPartition,
-    /// When those of all partitions were listed.
+    /// When the high watermarks of all partitions were last listed successfully.
     pub listed: Option<Instant>,
     pub committed: Option<Offsets>,
-    /// The offsets that this process has read, and those that it has yet to read.
+    /// The number of offsets that this process has read, and the number that it has yet to read.
     pub progress: (u64, u64),
     pub invalid_records: i64,
     pub incomplete_records: i64,
@@ -68,7 +69,7 @@ impl Monitor {
         }
     }
 
-    /// A value that is unknown has no sample.
+    /// Renders the metrics in Prometheus's text format. An unknown value gets no sample.
     fn page(&self) -> String {
         let mut page = Page::default();
         let mut add = |name: &str, help, value: fn(&TopicState) -> Option<i64>| {

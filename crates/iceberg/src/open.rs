@@ -39,7 +39,7 @@ pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> R
     let name = table_name(&topic.source.topic);
     *has_existed = *has_existed
         || match catalog.load(&name).await {
-            // The creation shows whether the table exists.
+            // The catalog's response is inconclusive. Try to create the table, which fails if it exists.
             Err(Error::NotFound(_)) => false,
             loaded => loaded?.is_some(),
         };

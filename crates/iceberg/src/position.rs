@@ -29,7 +29,7 @@ struct Rows {
     /// The offset after the last one.
     next: i64,
     count: i128,
-    /// Of their offsets, so that a duplicate does not hide a gap.
+    /// The sum of the rows' offsets. With the count alone, a duplicate could hide a gap.
     sum: i128,
 }
 
@@ -45,12 +45,14 @@ impl Rows {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scan {
-    /// Skips the files below a row that it has found, so the count is too low.
+    /// Finds only each partition's last row. Files below a row that was already found are skipped, so the count is too
+    /// low.
     Last,
     All,
 }
 
-/// Compares a table's snapshots with its property, together with the expired ones that its earlier versions have.
+/// Compares a table's snapshots with its property `ottla.offsets`. If the relevant snapshots have expired, it reads
+/// them from earlier versions of the table's metadata.
 pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
     let Some(mut past) = Past::of(table) else { return Ok(History::of(table)?) };
     for url in past.urls() {
@@ -66,8 +68,8 @@ pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
 
 /// Returns an earlier version of a table, or `None` if it is gone.
 ///
-/// S3 denies a missing key to a caller that may not list. So a denial counts as an absence if it recurs after the store
-/// has served a current file of the table.
+/// S3 reports a missing key as access denied if the caller may not list the bucket. A denial therefore counts as a
+/// missing file if the store serves a current file of the table, and then denies this one again.
 async fn find_version(files: &Files, table: &TableMetadata, url: &str) -> Result<Option<Bytes>> {
     match (files.find(url).await, table.current_snapshot()) {
         (Err(Error::Refused(_)), Some(snapshot)) => files.get(&snapshot.manifest_list).await?,
@@ -125,8 +127,9 @@ pub async fn is_ahead(
     }
 }
 
-/// Stores in a table that its rows do not end at its offsets, or withdraws that. The snapshots that show it may expire.
-/// Returns whether the rows end elsewhere.
+/// Records in the table's properties that its rows do not end at its offsets, or removes that record if they do again.
+/// The record is needed because the snapshots that prove the difference may expire. Returns whether there is a
+/// difference.
 pub async fn record(catalog: &Catalog, name: &str) -> Result<bool> {
     let Some(version) = catalog.load(name).await? else { return Ok(false) };
     let history = history(&catalog.files, &version.metadata).await?;
@@ -176,7 +179,8 @@ pub async fn actual(
         History::Behind => {
             let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);
             for (partition, it) in &mut actual.positions {
-                // If the table has had records, the next run counts those that the topic has deleted as skipped.
+                // A leader epoch shows that records of this partition were copied before. Such a partition restarts at
+                // 0, so that the next run counts the records that the topic has since deleted as skipped.
                 let start = if it.leader_epoch.is_some() { 0 } else { starts.position(*partition).offset };
                 *it = it.offset.min(start).into();
             }
@@ -184,7 +188,8 @@ pub async fn actual(
             let found =
                 find_rows(files, table, ranges.filter(|it| !it.1.is_empty()).collect(), -1, Scan::All)
                     .await?;
-            // Rows that a user has deleted must not return, and look the same.
+            // A gap cannot be told from rows that a user has deleted on purpose, and those must not return. So a gap
+            // only causes a warning.
             warning = describe_gap(&found, |_| 0).map(|gap| {
                 format!(
                     "{gap}. Those without a row count as deleted, and are not copied again; another \
@@ -210,7 +215,7 @@ fn describe_gap(found: &Found, first: impl Fn(i32) -> i64) -> Option<String> {
     })
 }
 
-/// Returns the ends of the rows of records that would be copied next.
+/// Returns the rows at or past the `stored` offsets, whose records the next run would copy a second time.
 async fn rows_past(
     files: &Files,
     table: &TableMetadata,
@@ -224,8 +229,8 @@ async fn rows_past(
     find_rows(files, table, ranges_past(stored, log_ends), after, Scan::Last).await
 }
 
-/// Returns the log ends for an adoption or a repair, which limit nothing. After a failover, the log may be a copy that
-/// ends before the rows do.
+/// Returns unlimited log ends, for an adoption or a repair. The real ends could hide rows: after a failover, the topic
+/// may be a copy that ends before the table's rows do.
 pub fn no_ends(topic: &Topic) -> ByPartition {
     topic.partitions.iter().map(|it| (it.partition, i64::MAX)).collect()
 }

@@ -1,8 +1,8 @@
 //! A table's turn at reading its topic.
 //!
-//! Each table has its own consumer, so that an error or a pause affects no other. A consumer costs connections and
-//! fetch buffers, so only a few exist, and tables with new records take turns. The position is never the consumer's:
-//! it can be dropped at any time.
+//! Each table that reads has its own consumer, so that an error or a pause affects no other table. A consumer costs
+//! connections and fetch buffers, so only a few exist at once, and tables with new records take turns. The table keeps
+//! the position itself, so its consumer can be dropped at any time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,13 +22,14 @@ pub const READERS_MAX: usize = 8;
 pub const TICK: Duration = Duration::from_millis(200);
 /// The length of a turn while other tables wait.
 const TURN: Duration = Duration::from_secs(2);
-/// How often that is doubled after turns without records, because a fetch from tiered storage may be slow.
+/// The most times that a turn's length doubles after turns without records. A fetch from tiered storage may need longer
+/// than one turn.
 const DOUBLINGS_MAX: u32 = 4;
 
 /// The queue of the tables that want to read.
 pub struct Turns {
     permits: Arc<Semaphore>,
-    /// Each table that waits holds a clone.
+    /// Counts the waiting tables: each holds a clone, so the strong count shows whether any table waits.
     waiters: Arc<()>,
 }
 
@@ -54,7 +55,7 @@ struct Turn {
 }
 
 impl Reader {
-    /// Returns whether it has a turn, or waits for one.
+    /// Returns whether the table has a turn, or waits for one.
     pub fn is_active(&self) -> bool {
         self.turn.is_some() || self.waiting.is_some()
     }
@@ -86,7 +87,8 @@ impl Reader {
         };
         turn.assign(topic, offsets, ends)?;
         let polled = turn.consumer.poll_encoded(TICK).await;
-        // The consumer follows the metadata, also to another topic or cluster with the same name.
+        // The consumer addresses the topic by name, so it would also read a recreated topic, or the topic of another
+        // cluster.
         if cluster.topic(&topic.source.topic)?.is_none_or(|now| now.source != topic.source) {
             return Err(Error::Changed("the topic has been deleted or replaced".into()));
         }
@@ -122,7 +124,8 @@ impl Reader {
         })
     }
 
-    /// Ends the turn if it is over and another table waits. Returns whether it has.
+    /// Ends the turn if another table waits, and this table has used up its time or reached the end. Returns whether
+    /// the turn has ended.
     pub fn give_way(&mut self, turns: &Turns) -> bool {
         let is_late = self
             .turn

@@ -25,7 +25,7 @@ pub struct Place {
     row: usize,
 }
 
-/// What a row has of its record.
+/// The parts of the original record that a row stores.
 pub struct StoredRecord {
     pub timestamp_us: Option<i64>,
     pub key: Option<Vec<u8>>,

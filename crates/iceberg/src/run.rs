@@ -86,7 +86,7 @@ async fn copy_all(config: Config, until: Until, monitor: Monitor, shutdown: BoxF
 
 struct Tables {
     context: Arc<Context>,
-    /// Each returns the cause if its table has stopped.
+    /// One task for each table. A task returns the cause if its table has stopped.
     tasks: JoinSet<Option<String>>,
     started: BTreeSet<Arc<str>>,
     failures: Vec<String>,
@@ -101,7 +101,8 @@ impl Tables {
         for topic in unlisted.denied {
             let cause = format!("{topic} is not copied: {}", Error::denied());
             warn!("{cause}");
-            // Without an end, the topic starts as soon as it is allowed.
+            // A run without an end does not fail for this topic. It starts to copy the topic as soon as the ACLs allow
+            // that.
             context.monitor.of(&topic.into()).is_stopped = true;
             self.failures.extend((context.until == Until::End).then_some(cause));
         }
@@ -121,7 +122,8 @@ impl Tables {
                 Ok(()) => return Ok(()),
                 Err(_) => {}
             }
-            // No table is likely to continue by itself, which a supervisor should see.
+            // If every table has stopped for a lasting cause, exit with an error, so that the process's supervisor
+            // notices.
             let causes = Vec::from_iter(
                 self.started.iter().filter_map(|it| context.monitor.of(it).lasting_stop.clone()),
             );

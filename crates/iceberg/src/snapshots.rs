@@ -90,7 +90,8 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms
             manifests => expiry.add_expired(snapshot, &manifests?),
         }
     }
-    // A REST catalog cannot be asked to fail if a tag has been added, so the time for that is kept short.
+    // A REST commit cannot require that no tag has been added. So reload and check again just before the commit, which
+    // keeps the window for that race short.
     let latest = catalog.reload(table).await?;
     if !expired.is_subset(&removable(&latest.metadata)) {
         return Err(Error::Changed("another tool has changed the snapshots".into()));

@@ -14,7 +14,7 @@ use crate::error::Error;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 /// The least time between two warnings of one kind about one table.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-/// The conflicts in a row that need no warning.
+/// The number of consecutive conflicts that are retried without a warning.
 const QUIET_CONFLICTS: u32 = 5;
 
 pub fn now_ms() -> i64 {
@@ -50,7 +50,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A thread that runs jobs in order. It starts with the first, and ends when this is dropped.
+/// A thread that runs jobs in order. It starts with the first job, and ends when this value is dropped.
 #[derive(Default)]
 pub struct OwnThread(OnceLock<mpsc::Sender<Job>>);
 
@@ -72,7 +72,8 @@ impl OwnThread {
 pub struct Warned(Option<Instant>);
 
 impl Warned {
-    /// Returns whether the next warning may be logged, and assumes that it is.
+    /// Returns whether a warning may be logged now. If so, the interval starts again, so the caller must log the
+    /// warning.
     pub fn is_due(&mut self) -> bool {
         let is_due = self.0.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
         self.0 = if is_due { Some(Instant::now()) } else { self.0 };

@@ -1,6 +1,6 @@
 //! One table's uncommitted rows and files, and their commit.
 //!
-//! A commit has these steps. A change of the schema has been committed before.
+//! Schema changes are committed separately, before the rows that need them. A commit of rows has these steps:
 //!
 //! 1. Store the data files and their manifests.
 //! 2. Check that those files exist, and reload the table. If `ottla.offsets` has changed, continue from its offsets. If
@@ -38,7 +38,8 @@ pub struct Table {
     pub encoder: RowEncoder,
     /// When [`Self::reload`] was last called.
     pub reloaded: Instant,
-    /// The cause of an [`Error::Diverged`], until another process commits offsets.
+    /// The cause of an [`Error::Diverged`]. It stays set until another process, such as an adoption, commits new
+    /// offsets.
     pub divergence: Option<String>,
     name: String,
     catalog: Arc<Catalog>,
@@ -143,7 +144,7 @@ impl Table {
         if self.pending.manifest.is_empty() { Ok(()) } else { self.write_manifest().await }
     }
 
-    /// Returns false if there are no rows.
+    /// Builds and uploads one data file, or repeats a failed upload. Returns false if there are no rows to write.
     async fn write_file(&mut self) -> Result<bool> {
         if self.pending.manifest.is_full() {
             self.write_manifest().await?;
@@ -262,7 +263,8 @@ impl Table {
         forgotten
     }
 
-    /// Returns to the table's offsets, and returns the error that makes the caller read from there.
+    /// Discards the pending rows and goes back to the committed offsets. Returns the error that makes the caller read
+    /// again from there.
     fn forget(&mut self, cause: &str) -> Error {
         info!(table = self.name, "{cause}; reading the uncommitted records again");
         self.restart_at(self.committed.clone());
@@ -281,14 +283,16 @@ impl Table {
         self.flush().await?;
         self.pending.sent.get_or_insert_with(|| self.offsets.stamped(now_ms()));
         match self.attempt().await {
-            // Another tool's commit or expiry can also show as a rejection, or as a missing manifest list.
+            // A conflict with another tool's commit or expiry can look permanent: as a rejection, or as a missing
+            // manifest list. So try once more on the reloaded table.
             Err(error) if error.is_permanent() && self.is_committing() => self.attempt().await,
             result => result,
         }
     }
 
     async fn attempt(&mut self) -> Result<()> {
-        // Another tool's removal of orphans cannot tell these files from those of a crash.
+        // Another tool's removal of orphan files may have deleted the uncommitted files, because they look like the
+        // leftovers of a crash.
         let mut missing = None;
         for url in &self.pending.stored {
             if !self.catalog.files.exists(url).await? {
@@ -315,7 +319,8 @@ impl Table {
         Ok(())
     }
 
-    /// Adds and widens columns as a shape needs, which can change the layout. The inner error makes records invalid.
+    /// Returns the plan for values of a shape. If the shape needs new or wider columns, it commits that schema first,
+    /// which changes the layout. The inner error means that records of this shape are invalid.
     pub async fn plan(&mut self, shape: Shape) -> Result<ottla_tables::Result<Plan>> {
         if self.layout.schema.evolved(&shape) != Ok(None) {
             self.reload().await?;

@@ -30,14 +30,16 @@ const EXPIRIES_PER_RETENTION: u32 = 4;
 
 /// The time after which a table that has stopped tries again.
 const STOP_PAUSE: Duration = Duration::from_secs(30);
-/// The age at which a table without pending rows is reloaded: before new rows, and at the least while it has none.
+/// A table without pending rows is reloaded before it gets new rows, if its last reload is older than this.
 const FRESH: Duration = Duration::from_millis(500);
+/// The shortest time between two reloads of a table that gets no new rows.
 const QUIET_RELOAD_MIN: Duration = Duration::from_secs(10);
 
 /// Copies a topic until the run ends.
 ///
-/// After a permanent error it commits the rows before it if it can, and stops the table. A run with an end then returns
-/// the error. Any other run tries again after a pause, because the error may have come from one wrong response.
+/// After a permanent error, the rows that precede the error are committed if possible, and the table stops. A run with
+/// an end then returns the error. Any other run tries again after a pause, because the error may have come from one
+/// wrong response.
 pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
     let (mut worker, mut table) = (Worker::new(context, name), None);
     loop {
@@ -72,7 +74,7 @@ pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
 
 /// The state of a table that has stopped, until it has worked again.
 struct Stopped {
-    /// The sum of the committed positions, or -1 without a table.
+    /// The sum of the committed positions at the stop, or -1 if the table was not open. A higher sum shows progress.
     at: i64,
     /// Whether the table has yet to be reloaded in this attempt. An operator may have repaired or adopted it.
     must_reload: bool,
@@ -153,7 +155,8 @@ impl<'a> Worker<'a> {
             (stopped.at, stopped.must_reload) = (sum(&table.committed), false);
         }
         if let Some(table) = table.as_mut().filter(|it| it.has_changes()) {
-            // The rows of a deleted topic exist nowhere else.
+            // Commit without delay if the topic has been deleted, because the pending rows are then the only copy of
+            // their records.
             if is_ending
                 || table.is_committing()
                 || self.last_commit.elapsed() >= self.target_lag
@@ -178,7 +181,7 @@ impl<'a> Worker<'a> {
             }
         }
         let topic = context.cluster.topic(self.name);
-        // Another writer's offsets, which a commit can bring, may be those of another topic.
+        // A commit may have taken over another writer's offsets, and those may belong to another topic.
         if let (Some(table), Ok(Some(topic)), None) = (&table, &topic, &self.failure) {
             table.offsets.source.check(&topic.source)?;
         }
@@ -201,7 +204,8 @@ impl<'a> Worker<'a> {
         self.reader = Reader::default();
         self.converter.clear();
         if matches!(&error, Error::Client(it) if it.code() == Some(ErrorCode::OffsetOutOfRange)) {
-            // The pause follows the check, because the log may soon grow past the offset.
+            // Check the range before any backoff. During a pause the log could grow past the offset again, which would
+            // hide a truncation.
             (self.must_check_range, self.out_of_range) = (true, Some(Error::Changed(error.to_string())));
         } else if !error.is_permanent() {
             self.retries.failed(Some(self.name), &error).await;
@@ -240,7 +244,8 @@ impl<'a> Worker<'a> {
                 Err(error) => debug!(topic, "cannot record the table's state: {error}"),
             }
         }
-        // `status` finds a rollback itself, and also that it has been undone.
+        // A rollback is not stored as a stop. `status` detects it in the table, and so also notices when it has been
+        // undone.
         if !needs_repair {
             let offsets = table.map(|it| &it.committed).filter(|it| self.belongs_to_topic(it));
             let stored = context.group.store_stop(topic, offsets, &cause.without_records()).await;
@@ -256,7 +261,7 @@ impl<'a> Worker<'a> {
             (is_lasting && self.may_wait()).then(|| format!("the table of {topic} has stopped: {cause}"));
     }
 
-    /// Ends the stop of a table that has committed further records, or has none to copy.
+    /// Marks a stopped table as running again, once it has committed further records or has nothing left to copy.
     async fn note_progress(&mut self, table: Option<&Table>) {
         let Some(open) = table.filter(|it| it.divergence.is_none()) else { return };
         {
@@ -275,7 +280,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Removes the stop that the group has for a table that works. After a failure, the next commit does that.
+    /// Removes the stored stop from the group once the table works. If that fails, the table's next commit removes it.
     async fn remove_stored_stop(&mut self, table: Option<&Table>) {
         let has_ended_early = *self.context.shutdown.borrow() && !self.has_worked;
         if let Some(table) = table.filter(|_| self.stopped.is_none() && !has_ended_early)
@@ -359,7 +364,8 @@ impl<'a> Worker<'a> {
         }
         if !batches.is_empty() {
             self.retries.succeeded(Some(self.name));
-            // A poll per record would cost more CPU time, and a request to the registry with `value_schema_latest`.
+            // A table that has caught up sleeps, so that records accumulate. Polling for each single record would cost
+            // more CPU time, and with `value_schema_latest` a request to the registry.
             if is_following { sleep(TICK / 2).await } else { tokio::task::yield_now().await }
         }
         Ok(())
@@ -374,7 +380,8 @@ impl<'a> Worker<'a> {
             || (self.rests_until <= Instant::now() && has_news(&self.context.monitor.of(self.name).ends))
     }
 
-    /// Fails if a position is past its log end, and moves those below their log start.
+    /// Fails if a position is past its log end. A position below its log start moves there, and the offsets between
+    /// count as skipped.
     async fn check_range(&mut self, table: &mut Table, topic: &Topic) -> Result<()> {
         self.context.cluster.check(topic, &table.offsets).await?;
         for (partition, start) in self.context.cluster.offsets(topic, OffsetSpec::Earliest).await? {
@@ -410,7 +417,8 @@ impl<'a> Worker<'a> {
             let interval = Duration::from_millis(retention_ms as u64) / EXPIRIES_PER_RETENTION;
             self.last_expiry.is_none_or(|at| at.elapsed() >= interval)
         };
-        // Only a REST catalog's response has a limit, which takes precedence over an unlimited retention.
+        // A REST catalog's response has a size limit. So with a REST catalog, an oversized table expires snapshots even
+        // if the retention is unlimited.
         let may_expire_early = retention_ms.is_some() || self.context.config.rest.is_some();
         if retention_ms.is_some_and(is_due) || may_expire_early && table.is_oversized() {
             match table.expire(retention_ms.unwrap_or(i64::MAX)).await {

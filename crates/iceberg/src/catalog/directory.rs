@@ -68,7 +68,8 @@ impl Directory {
 
     pub async fn load(&self, table: &str) -> Result<Option<Version>> {
         let Some(number) = self.versions(table).await?.pop_last() else {
-            // Manifests are written only after the first version, so they belong to a table that has lost its versions.
+            // Manifest lists are written only after a table's first version. If some exist without any version, the
+            // table has lost its metadata files.
             let is_used = !self.files.list(&self.file(table, "snap-")).await?.is_empty();
             if is_used && self.versions(table).await?.is_empty() {
                 let cause = "it has snapshots, but no v<N>.metadata.json; restore that, or move the table's folder away";
@@ -81,7 +82,8 @@ impl Directory {
             self.files.find(&url).await?.ok_or_else(|| Error::Changed(format!("{url} has been deleted")))?;
         let json = serde_json::from_slice(&file).map_err(|cause| Error::damaged(&url, cause))?;
         let metadata = TableMetadata::parse(json).map_err(|cause| Error::damaged(&url, cause))?;
-        // The copy of a table still names the files of the original, which its expiry would delete.
+        // A table that was copied to this folder still names the files of the original. Expiring its snapshots would
+        // delete those files.
         let folder = format!("{}/{table}", self.url);
         let (stated, actual) = (self.files.locate(&metadata.location)?, self.files.locate(&folder)?);
         if !Arc::ptr_eq(&stated.0, &actual.0) || stated.1 != actual.1 {
@@ -107,7 +109,8 @@ impl Directory {
         let file = metadata.json().to_string();
         let bytes = file.len();
         self.files.put_new(&self.version_file(table, number), file.into()).await?;
-        // A writer that was stalled for long can create a version that has existed and been deleted.
+        // After a long stall, a writer can create a version whose number was already used and then deleted. The commit
+        // counts only if that version is the newest.
         let versions = self.versions(table).await?;
         if versions.last() != Some(&number) {
             return Err(Error::Changed(format!("version {number} of the table is not its newest")));
@@ -122,7 +125,8 @@ impl Directory {
         Ok(Version { metadata, number, bytes })
     }
 
-    /// Points the hint at a version. DuckDB and PyIceberg look no further, so it must not stay behind.
+    /// Writes a version's number to `version-hint.text`. DuckDB and PyIceberg read only the version that this file
+    /// names, so it must not lag behind.
     pub async fn update_hint(&self, table: &str, mut number: u64) -> Result<()> {
         let (hint, checksum) = (self.file(table, HINT), self.file(table, &format!(".{HINT}.crc")));
         while self.files.find(&hint).await?.is_none_or(|text| text != number.to_string()) {
@@ -131,7 +135,8 @@ impl Directory {
                 self.files.delete(&checksum).await?;
             }
             self.files.put(&hint, number.to_string().into()).await?;
-            // That may have replaced the hint of a later commit.
+            // This write may have overwritten the hint of a concurrent, later commit. If so, write the newer number
+            // again.
             match self.versions(table).await?.pop_last() {
                 Some(newest) if newest > number => number = newest,
                 _ => break,

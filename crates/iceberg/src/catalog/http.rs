@@ -28,7 +28,7 @@ pub struct Http {
     agent: Agent,
     token_agent: Agent,
     signer: Option<AwsSigner>,
-    /// The bearer token, and when to replace it. It is locked while one is fetched.
+    /// The bearer token, and when to replace it. The lock is held while a new token is fetched.
     token: Mutex<Option<(Secret, Option<Instant>)>>,
 }
 
@@ -93,7 +93,8 @@ impl Http {
         })
     }
 
-    /// Sends a GET, or with a body a POST. It is repeated only with a new token, if the catalog has rejected the last.
+    /// Sends a GET request, or a POST request if there is a body. If the catalog rejects an OAuth token, the request is
+    /// repeated once with a new token.
     pub async fn call(&self, url: &str, body: Option<&Value>) -> Result<Response> {
         let body = body.map_or_else(Bytes::new, |it| it.to_string().into());
         let response = self.call_once(url, body.clone()).await?;
@@ -145,7 +146,8 @@ impl Http {
     }
 }
 
-/// The brokers' trust store and key do not apply: the catalog is verified like the object store, by the system's roots.
+/// Returns the HTTP client for a URL of the catalog. Like the object store, the catalog is verified by the system's
+/// roots. The trust store and the key for the brokers do not apply.
 fn agent(url: &str, config: &Config) -> Result<Agent, String> {
     let system = SystemProperties::from_env();
     let mut settings = https::config_builder()
@@ -187,7 +189,8 @@ async fn exchange(
         };
         (if is_permanent { Error::Refused } else { Error::Outage })(format!("{what} failed: {cause}"))
     })?;
-    // The catalog's form, OAuth's two, and that of AWS.
+    // The error message is in one of four places: the REST catalog uses the first, OAuth servers the next two, and AWS
+    // the last.
     let places = [&json["error"]["message"], &json["error_description"], &json["error"], &json["message"]];
     let message = places.into_iter().find_map(Value::as_str).map(|it| format!(": {it}")).unwrap_or_default();
     let message =

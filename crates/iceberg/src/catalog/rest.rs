@@ -12,7 +12,8 @@ use crate::config::{Config, RestConfig};
 use crate::error::{Error, Result};
 use crate::system::now_ms;
 
-/// A prefix may have several segments, and may be encoded already.
+/// The characters to escape in the catalog's path prefix. A prefix may have several segments, and may be encoded
+/// already.
 const IN_PREFIX: &AsciiSet = &ESCAPED.remove(b'/').remove(b'%').remove(b':');
 
 pub struct Rest {
@@ -89,7 +90,7 @@ impl Rest {
         for depth in 1..=levels.len() {
             let namespace = json!({"namespace": levels[..depth], "properties": {}});
             let response = self.http.call(self.namespaces_url().await?, Some(&namespace)).await?;
-            // A parent may exist although this user may not create it.
+            // Status 403 is ignored for a parent namespace, which may exist although this user may not create it.
             if response.status != 409 && (response.status != 403 || depth == levels.len()) {
                 response.into_json()?;
             }

@@ -10,7 +10,7 @@ use crate::partition::PartitionKey;
 
 /// Chunks grow to this size, so that many small partitions take little memory and a large one is never copied.
 const CHUNK_BYTES_MAX: usize = 64 << 10;
-/// The memory of a partition without rows.
+/// The fixed memory overhead of each partition that has a buffer.
 const PARTITION_BYTES: usize = 384;
 
 /// The buffered rows of one layout.
@@ -32,7 +32,7 @@ struct Buffer {
 pub struct Rows {
     /// Their partition.
     pub partition: PartitionKey,
-    /// Each has at least one row, and only complete ones.
+    /// The encoded rows. Each chunk has at least one row, and no row spans two chunks.
     pub(crate) chunks: VecDeque<Bytes>,
 }
 

@@ -31,7 +31,7 @@ pub enum Commit<'a> {
     Expire(&'a BTreeSet<i64>),
     /// Removes schemas that nothing uses.
     RemoveSchemas(&'a BTreeSet<i64>),
-    /// Records that the rows do not end at the offsets, or withdraws that.
+    /// Records that the table's rows do not end at its offsets, or removes that record.
     Finding(&'a History),
     /// Records why the topic does not continue the table at its offsets.
     Divergence(&'a str),
@@ -48,8 +48,8 @@ pub struct Append {
     pub bytes: i64,
 }
 
-/// What a reloaded table means for a writer's uncommitted rows and files. No response to a commit decides this: after
-/// a timeout, a server error or even a conflict, the commit may have succeeded.
+/// The state of a writer's uncommitted rows and files, according to the reloaded table. The response to a commit never
+/// decides this: after a timeout, a server error or even a conflict, the commit may still have succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The offsets are unchanged. The files can be committed on the current snapshot.
@@ -75,7 +75,8 @@ impl Outcome {
         let Some(offsets) = current.offsets()?.filter(|it| Some(it) != before.as_ref()) else {
             return match (current.offsets()?, before) {
                 (None, Some(_)) => Err(Error(format!("the table property {PROPERTY} has been removed"))),
-                // A repair or an adoption starts from a table that differs, and holds only for that state.
+                // A repair or an adoption starts from a table whose rows do not end at its offsets. Its plan is valid
+                // only while `main` has not moved.
                 _ if of_base.differs() => match base.refs.get(MAIN) == current.refs.get(MAIN) {
                     true => Ok(Self::Pending),
                     false => Err(Error("the table has changed meanwhile; run the command again".into())),
@@ -187,7 +188,8 @@ impl Commit<'_> {
                 for name in ["snapshots", "statistics", "partition-statistics"] {
                     list(&mut json[name]).retain(|it| !is_expired(it));
                 }
-                // With a gap in the log, a query for that time would read the wrong snapshot.
+                // Drop the snapshot log up to its last expired entry. With a gap in that log, a time-travel query into
+                // the gap would read the wrong snapshot.
                 let log = list(&mut json["snapshot-log"]);
                 log.drain(..log.iter().rposition(is_expired).map_or(0, |last| last + 1));
             }
@@ -238,7 +240,7 @@ impl Append {
                 summary[name] = total.to_string().into();
             }
         }
-        // The parent's totals may be wrong.
+        // Count the totals from the manifests, because those in the parent snapshot's summary may be wrong.
         let count = |content: &[i64], numbers: fn(&Manifest) -> [i64; 3]| -> Value {
             let live = listed
                 .iter()
@@ -271,7 +273,8 @@ fn encodings(schema: &TableSchema) -> Option<String> {
     (!schema.is_json.is_empty()).then(|| json!({"json": ids(true), "text": ids(false)}).to_string())
 }
 
-/// Readers reject a table whose times go backwards.
+/// Returns the time of a new version, which is later than that of `base`. Readers reject a table whose times go
+/// backwards.
 fn not_before(base: &TableMetadata, now_ms: i64) -> i64 {
     base.json["last-updated-ms"].as_i64().map_or(now_ms, |last| now_ms.max(last.saturating_add(1)))
 }

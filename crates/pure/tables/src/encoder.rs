@@ -48,7 +48,7 @@ pub struct Plan {
 struct Target {
     position: u16,
     role: Role,
-    /// The cells that each occurrence adds, if it is repeated.
+    /// For an element of a list or a map, the number of cells that each occurrence adds to the row.
     cells: usize,
 }
 
@@ -111,7 +111,7 @@ pub struct RowEncoder {
     scalars: Vec<(u16, usize)>,
     /// The keys of the maps that have not ended, as ranges of the row.
     map_keys: Vec<Range<usize>>,
-    /// For each of those maps, the index of its first key.
+    /// For each map that has not ended, the index of its first key in `map_keys`.
     maps: Vec<usize>,
     partition: Vec<u8>,
 }
@@ -156,8 +156,8 @@ impl RowEncoder {
         self.put(position, value.map_or(Value::Null, Value::Bytes));
     }
 
-    /// Sets `kafka_schema`, and the columns of a value of `value_bytes`. Returns whether all of its fields are in them.
-    /// After an error, call [`Self::invalid`].
+    /// Sets `kafka_schema`, and fills the columns from a decoded value whose encoded size is `value_bytes`. Returns
+    /// whether every field of the value has a column. After an error, call [`Self::invalid`].
     pub fn decoded(
         &mut self,
         schema: &str,

@@ -32,7 +32,7 @@ pub(crate) fn member<'a, T>(
     read(&object[name]).ok_or_else(|| Error(format!("the field {name} is missing or invalid")))
 }
 
-/// Reads an id of 32 bits, to which any number of new ones can be added without an overflow.
+/// Reads a non-negative 32-bit id. It is returned as `i64`, so that counting up from it cannot overflow.
 pub(crate) fn as_id(value: &Value) -> Option<i64> {
     value.as_i64().filter(|id| (0..=i32::MAX.into()).contains(id))
 }

@@ -108,7 +108,8 @@ impl TableSchema {
         Field::new(self.last_column_id, name, shape.kind)
     }
 
-    /// Returns whether a column can be made to hold a shape. A struct always can, through further fields.
+    /// Returns whether a column can hold a shape, after widening if necessary. A struct column can hold any struct,
+    /// because fields can be added to it.
     fn suits(&self, field: &Field, shape: &Shape, is_key: bool) -> bool {
         let Ok(kind) = field.kind else { return false };
         let mut parts = field.children.iter().zip(&shape.children).filter(|_| kind != Kind::Struct);
@@ -141,7 +142,8 @@ impl TableSchema {
     }
 }
 
-/// Returns the word by which a further column differs from the first.
+/// Returns the suffix of the extra column for a field that does not fit the column of its name, such as `double` in
+/// `amount__double`.
 fn label(shape: &Shape) -> String {
     match shape.kind {
         Kind::Scalar(Scalar::Decimal { .. }) => "decimal".to_owned(),

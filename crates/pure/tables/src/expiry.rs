@@ -10,8 +10,9 @@ use crate::metadata::{Snapshot, TableMetadata};
 const AGE: &str = "max-snapshot-age-ms";
 const COUNT: &str = "min-snapshots-to-keep";
 
-/// Returns the snapshots older than `retention_ms` that no branch or tag names, and that no retention which a user has
-/// set on the table or on a branch covers. A table with `gc.enabled=false` has none, because it shares its files.
+/// Returns the snapshots that are older than `retention_ms`. It keeps the heads of branches and tags, and the snapshots
+/// within a retention that a user has set on the table or on a branch. Nothing expires in a table with
+/// `gc.enabled=false`, because such a table shares its files.
 ///
 /// Only ancestors of a branch or a tag expire. Any other snapshot may have been rolled back, and may have the last copy
 /// of its rows.
@@ -43,8 +44,8 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
 
 /// Returns the oldest snapshots of this writer that together take `bytes` of the metadata, whatever their retention.
 ///
-/// As in [`expired_snapshots`], they are ancestors of a branch or a tag that none names. The newest on `main` stays
-/// too, because it shows where the table's rows end.
+/// As in [`expired_snapshots`], only ancestors of a branch or a tag are returned, and never its head. This writer's
+/// newest snapshot on `main` stays too, because it shows where the table's rows end.
 pub fn excess_snapshots(table: &TableMetadata, bytes: usize) -> BTreeSet<i64> {
     if bytes == 0 || shares_files(table) {
         return BTreeSet::new();
@@ -86,7 +87,8 @@ pub fn unused_schemas(table: &TableMetadata) -> BTreeSet<i64> {
 #[derive(Debug, Default)]
 pub struct Expiry {
     candidates: BTreeSet<String>,
-    /// Only file names, because tools spell one location in several ways.
+    /// The names of the files that retained snapshots use. Whole URLs are not compared, because tools spell one
+    /// location in several ways.
     used: BTreeSet<String>,
     /// The snapshots whose files are in `used`.
     read: BTreeSet<i64>,
@@ -104,8 +106,9 @@ impl Expiry {
         self.used.extend(files(snapshot, manifests).map(|it| name(it).to_owned()));
     }
 
-    /// Returns the manifests and lists in the table's own metadata folder that none of its snapshots uses. Fails unless
-    /// each of those has been recorded as retained.
+    /// Returns the files of expired snapshots that can be deleted: the manifests and manifest lists in the table's own
+    /// metadata folder that no remaining snapshot uses. Fails unless every snapshot of `table` was passed to
+    /// [`Self::add_retained`].
     pub fn unused(self, table: &TableMetadata) -> Result<Vec<String>> {
         if let Some(id) = table.snapshots.keys().find(|id| !self.read.contains(id)) {
             return Err(Error(format!("the manifests of snapshot {id} are unknown")));

@@ -1,5 +1,7 @@
-//! Whether a table's rows still end at its offsets. Other tools can change either alone: a rollback or a replacement
-//! takes rows away, and restored properties set the offsets back.
+//! Checks whether a table's rows still end at the offsets in its property `ottla.offsets`.
+//!
+//! Other tools can change the rows or the property alone. A rollback or a replacement of the table removes rows, and
+//! restoring older properties sets the offsets back.
 
 use serde_json::json;
 
@@ -7,19 +9,23 @@ use crate::error::{Error, Result};
 use crate::metadata::{Snapshot, TableMetadata};
 use crate::offsets::Offsets;
 
-/// The table property with the difference that a writer has found.
+/// The table property in which a writer records a *finding*: that the rows do not end at the offsets. It preserves that
+/// knowledge after the snapshots that prove it have expired.
 pub(crate) const FINDING: &str = "ottla.finding";
 
-/// What the branch `main` says about the property `ottla.offsets`.
+/// The result of comparing the snapshots of the branch `main` with the property `ottla.offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum History {
-    /// It descends from the property's commit, and from no later one.
+    /// The rows end at the offsets: this writer's newest snapshot on `main` is the one that was committed with the
+    /// property.
     Agrees,
-    /// The snapshots that could tell have expired. Only rows past the offsets would prove a difference.
+    /// The snapshots that would decide the comparison have expired. Only rows past the offsets would prove a
+    /// difference.
     Unknown,
-    /// Its rows end at these other offsets.
+    /// The rows on `main` end at these offsets, which differ from the property.
     EndsAt(Offsets),
-    /// It lacks the property's commit. Only its rows show where it ends.
+    /// `main` does not include the snapshot that was committed with the property. Only the rows themselves show where
+    /// they end.
     Behind,
 }
 
@@ -27,7 +33,8 @@ impl History {
     /// Compares a table's snapshots with its property.
     pub fn of(table: &TableMetadata) -> Result<Self> {
         let (committed_ms, anchor) = (table.offsets()?.and_then(|it| it.committed_ms), table.anchor());
-        // Version 0.4.0 has stored neither an anchor nor offsets in a summary.
+        // Version 0.4.0 stored neither the snapshot's id in the property, nor the offsets in the snapshot's summary.
+        // For such a table, the writer's newest snapshot stands in for the anchor.
         let newest_own = table.snapshots.values().filter(|it| it.is_own).max_by_key(|it| it.sequence_number);
         let anchor = anchor.or(newest_own.map(|it| (it.id, it.sequence_number)));
         let own = table.ancestors().find(|it| it.is_own);
@@ -47,7 +54,8 @@ impl History {
         })
     }
 
-    /// Returns the value of the property that keeps this finding when its snapshots expire.
+    /// Returns the value of the property `ottla.finding` that records this result. It is an empty object if there is no
+    /// difference.
     pub(crate) fn note(&self, table: &TableMetadata) -> String {
         if !self.differs() {
             return json!({}).to_string();
@@ -56,7 +64,8 @@ impl History {
         json!({"committed_ms": table.committed_ms(), "ends_at": ends_at}).to_string()
     }
 
-    /// Returns whether a table has that property already, or has none that contradicts an agreement.
+    /// Returns whether the table's property `ottla.finding` is up to date. If this result is a difference, the property
+    /// must record exactly that difference. Otherwise it must record no finding that still applies.
     pub fn is_noted_in(&self, table: &TableMetadata) -> bool {
         match self.differs() {
             true => table.json()["properties"][FINDING] == self.note(table),
@@ -64,7 +73,8 @@ impl History {
         }
     }
 
-    /// A finding holds until the next commit of offsets.
+    /// Returns the finding that the table's property records. A finding applies only until the next commit of offsets,
+    /// so it must have the same `committed_ms`.
     fn noted(table: &TableMetadata, committed_ms: Option<i64>) -> Option<Self> {
         let note = table.json_property(FINDING);
         (*note.get("committed_ms")? == json!(committed_ms))
@@ -85,7 +95,8 @@ impl History {
     }
 }
 
-/// Returns whether it is certain that `oldest`, whose parent is gone, does not descend from a snapshot.
+/// Returns whether it is certain that `oldest` does not descend from the snapshot with this id and sequence number.
+/// `oldest` is the earliest ancestor of `main` that has not expired.
 fn bypasses(table: &TableMetadata, oldest: &Snapshot, (id, sequence_number): (i64, i64)) -> bool {
     if oldest.sequence_number <= sequence_number {
         return true;

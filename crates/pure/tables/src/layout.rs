@@ -48,7 +48,7 @@ pub struct Column {
     pub definition: i16,
     /// The number of lists and maps around it.
     pub repetition: i16,
-    /// What manifests may say about it.
+    /// The statistics that manifests may store for the column.
     pub metrics: Metrics,
     /// Its part of [`Layout::leaves`].
     pub(crate) leaves: Range<usize>,
@@ -115,8 +115,8 @@ impl Layout {
         })
     }
 
-    /// Returns whether rows of this layout mean the same in a later one: it has the same partition spec, and no column
-    /// has been dropped or renamed, or has other rules.
+    /// Returns whether rows that were encoded for this layout are still valid in a later one. That needs the same
+    /// partition spec, and every column must keep its name and its metrics mode, and a type that holds its values.
     pub fn is_extended_by(&self, later: &Self) -> bool {
         fn are_kept(own: &[Column], later: &[Column]) -> bool {
             let by_id = BTreeMap::from_iter(later.iter().map(|it| (it.id, it)));

@@ -17,7 +17,8 @@ use crate::partition::PartitionKey;
 
 const EXISTING: i64 = 0;
 const ADDED: i64 = 1;
-/// With a longer partition value, a manifest gets no summaries, which every later manifest list would repeat.
+/// The longest partition value for which a manifest gets partition summaries. Every later manifest list repeats the
+/// summaries, so they must stay small.
 const SUMMARY_BYTES_MAX: usize = 256;
 
 /// A Parquet file.
@@ -54,7 +55,7 @@ pub struct ColumnMetrics {
 #[derive(Debug)]
 pub struct ManifestWriter {
     layout: Arc<Layout>,
-    /// That of the first merged manifest.
+    /// The Avro header of the first manifest that was merged into this one.
     header: Option<Header>,
     entries: Encoded,
     manifest: Manifest,

@@ -61,7 +61,8 @@ impl Manifest {
             all.push(manifest);
             Ok(())
         })?;
-        // A file that is cut off between two blocks is still valid Avro.
+        // A file that is truncated between two blocks is still valid Avro, so compare its number of files with the
+        // snapshot's.
         let listed: i128 = all.iter().flat_map(|it| &it.files[..2]).map(|it| i128::from(*it)).sum();
         match snapshot.listed_files.filter(|stated| listed < i128::from(*stated)) {
             Some(stated) => Err(Error(format!("it lists {listed} files, but its snapshot has {stated}"))),
@@ -100,7 +101,8 @@ impl Manifest {
         self.content == 0 && self.sequence_number > Some(sequence_number)
     }
 
-    /// Returns the URLs of those data files in this manifest's `file`, each with the bounds of a column of longs.
+    /// Returns the URLs of the live data files whose sequence number is higher than `after`, each with its bounds for
+    /// `column`, which must hold longs. `file` is the content of this manifest.
     pub fn data_files(
         &self,
         file: &[u8],

@@ -17,7 +17,8 @@ pub(crate) const ENGINE: &str = "ottla";
 pub(crate) const LISTED_FILES: &str = "ottla.listed-files";
 /// The table property with the ids of the string columns that have JSON, and of those that have plain text.
 pub(crate) const ENCODINGS: &str = "ottla.encodings";
-/// The table property that records a truncation of the log. The topic does not show that for long.
+/// The table property that records a truncation of the topic's log. The topic itself shows a truncation only until its
+/// log grows again.
 pub(crate) const DIVERGENCE: &str = "ottla.divergence";
 
 /// Returns the name of a topic's table.
@@ -54,9 +55,9 @@ pub struct Snapshot {
     pub(crate) schema_id: Option<i64>,
     /// Whether this program has written it.
     pub(crate) is_own: bool,
-    /// Whether it has added all of its data files, and removed none.
+    /// Whether this snapshot is an append that has added all the data files of the table, so that it inherits none.
     pub(crate) has_only_own_files: bool,
-    /// Whether it does more than to compact files or to delete rows.
+    /// Whether this snapshot may have added rows. Only a compaction of files and a deletion are known not to.
     pub(crate) may_add_rows: bool,
     /// The number of files in its list, if this program has counted them. Other writers' totals can be wrong.
     pub(crate) listed_files: Option<i64>,
@@ -133,7 +134,7 @@ impl TableMetadata {
         self.ancestors().find(|it| it.is_own || it.may_add_rows).is_some_and(|it| it.is_own)
     }
 
-    /// Returns that snapshot and its ancestors, as far as they have not expired.
+    /// Returns the current snapshot and its ancestors, as far as they have not expired.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = &Snapshot> {
         successors(self.current_snapshot(), |it| self.snapshots.get(&it.parent_id?))
             .take(self.snapshots.len())

@@ -13,14 +13,14 @@ pub(crate) const PROPERTY: &str = "ottla.offsets";
 pub struct Offsets {
     /// The topic that the offsets belong to.
     pub source: Source,
-    /// By partition. One that is absent was added later, and starts at 0.
+    /// The position in each partition. A partition without an entry was added to the topic later, and starts at 0.
     pub positions: BTreeMap<i32, Position>,
     /// The time of the commit, or `None` for a new table. It always grows, so no value of the property recurs.
     pub committed_ms: Option<i64>,
     /// By partition, the number of offsets that were deleted before they were copied.
     pub skipped: BTreeMap<i32, i64>,
-    /// Whether the table may have rows past its positions, because it has started again with another log. Version 0.4.0
-    /// has not recorded that.
+    /// Whether the table has restarted from the beginning of another log, so that it may have older rows past its
+    /// positions. It is `None` for a table of version 0.4.0, which did not record this.
     pub has_restarted: Option<bool>,
 }
 

@@ -169,7 +169,7 @@ impl FromStr for Partitioning {
             }
             fields.push((transform, column.to_owned()));
         }
-        // No value can add a column with this prefix.
+        // A record's value can never add a column that starts with `kafka_`, so these fields can be validated now.
         let fixed = fields.iter().filter(|it| it.1.to_lowercase().starts_with("kafka_"));
         Self(fixed.cloned().collect()).bind(&TableSchema::default()).map(|_| Self(fields))
     }

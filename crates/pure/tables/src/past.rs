@@ -1,4 +1,4 @@
-//! Recovers what a table's snapshots no longer show from its earlier versions, which its metadata log names.
+//! Recovers a table's expired snapshots from the earlier versions of its metadata, which its metadata log names.
 
 use crate::error::{Result, items};
 use crate::history::History;
@@ -29,7 +29,8 @@ impl<'a> Past<'a> {
             .collect()
     }
 
-    /// Adds the version before the last one. Returns whether a further one may show more.
+    /// Adds the snapshots of the next older version. Returns whether a still older version is needed to find where the
+    /// rows end.
     pub fn add(&mut self, earlier: &TableMetadata) -> bool {
         if earlier.uuid != self.table.uuid {
             return false;
@@ -49,7 +50,7 @@ impl<'a> Past<'a> {
         !shows_end(&self.whole)
     }
 
-    /// Compares all those snapshots with the table's property.
+    /// Compares the current and the recovered snapshots with the table's property `ottla.offsets`.
     pub fn history(&self) -> Result<History> {
         History::of(&self.whole)
     }

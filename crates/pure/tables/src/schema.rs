@@ -56,7 +56,7 @@ pub(crate) struct Field {
     pub id: i64,
     pub name: String,
     pub is_required: bool,
-    /// The error is the JSON of a type that no record is mapped to, such as `uuid`.
+    /// The field's type. `Err` holds the JSON of a type that no record is mapped to, such as `uuid`.
     pub kind: Result<Kind, Value>,
     pub children: Vec<Field>,
     /// The other members of its JSON, such as `doc`.

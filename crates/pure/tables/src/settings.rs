@@ -29,7 +29,8 @@ pub enum Metrics {
 }
 
 impl Metrics {
-    /// Returns the mode of the column with this full name. An unreadable one reveals nothing.
+    /// Returns the metrics mode of the column with this full name. A mode that cannot be parsed counts as `none`, so
+    /// that no value of the column appears in a manifest.
     pub(crate) fn of(properties: &Value, column: &str) -> Self {
         let mode =
             |key: &str| properties[format!("{METRICS}{key}")].as_str().map(|it| it.trim().to_lowercase());

@@ -69,7 +69,7 @@ struct Shredder<'a> {
     chunk: &'a Bytes,
     items: Items<'a>,
     cells: &'a mut [Cells],
-    /// Whether each field of the structs that have not ended has occurred.
+    /// For each field of the structs that are currently open, whether the row has had a value for it.
     present: Vec<bool>,
     bytes: usize,
 }
