@@ -92,7 +92,8 @@ pub async fn fetch(
     };
     let caution = |row: &PartitionLag<'_>| match &row.committed {
         None if is_paused(row) => Some(Caution::PausedWithoutOffset),
-        // A pause that this client may not read would explain it.
+        // Report this only if the pauses could be read. Otherwise a pause might be the reason why the partition has no
+        // owner.
         _ if paused.is_some() && !is_paused(row) && view.subscribes_without_owner(row) == Some(true) => {
             Some(Caution::Unassigned)
         }

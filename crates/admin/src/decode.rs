@@ -233,7 +233,8 @@ impl RecordDecoder {
 /// Decodes a key or a value. If Protobuf fails, `after_id` is tried as the schema's first message, because
 /// `@kafkajs/confluent-schema-registry` writes no message indexes.
 ///
-/// That cannot hide an invalid payload behind up to three indexes: their count reads as the field number 0.
+/// This fallback cannot accept an invalid payload that has up to three message indexes. Their count would be read as
+/// the field number 0, which Protobuf rejects.
 fn decode_framed(
     schema: &Schema,
     framed: &Framed<'_>,

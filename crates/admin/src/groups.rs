@@ -48,10 +48,11 @@ pub async fn find(admin: &Admin, id: &str) -> Result<Option<GroupListing>> {
     Ok(found)
 }
 
-/// Fails unless the coordinator of a group that is not listed responds. No broker lists the groups of a partition that
-/// is damaged or has no leader.
+/// Confirms that a group which no broker lists really does not exist, and fails if its coordinator does not respond.
+/// The list alone proves nothing: it omits the groups of a `__consumer_offsets` partition that is damaged or has no
+/// leader.
 async fn confirm_absence(admin: &Admin, id: &str) -> Result<()> {
-    // Without the topic there is no group, and the request would create it.
+    // Without `__consumer_offsets` no group exists, and looking for a coordinator would create that topic.
     if admin.metadata().await?.topic(CONSUMER_OFFSETS).is_none() {
         return Ok(());
     }

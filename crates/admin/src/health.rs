@@ -348,7 +348,7 @@ impl Health {
         let damages: BTreeSet<_> =
             stores.values().flat_map(|store| &store.damages).map(|it| it.as_str()).collect();
         let damages = damages.into_iter().map(nodes::damage);
-        // All replicas of a partition report the objects that their store lacks.
+        // Every replica of a partition reports the same missing objects, so keep one line for each partition and cause.
         let mut reported = BTreeSet::new();
         let replicas = replicas.iter().filter(|((of, _), cause)| reported.insert((of, *cause)));
         let replicas = replicas.map(|((of, id), cause)| nodes::untiered(of, *id, cause));

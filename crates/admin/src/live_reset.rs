@@ -9,7 +9,7 @@ use crate::pause::{self, Pausable, Pause, Positions, positions};
 use crate::reset::ResetPlan;
 use crate::{Error, Result};
 
-/// How long after the wait for the members the pause ends by itself.
+/// The time allowed for committing the offsets, after the wait for the members. The pause then expires by itself.
 pub const COMMIT_TIME: Duration = Duration::from_secs(60);
 
 /// The most bytes of one round's entries. The rest of the config's 32,767 is left to other pauses.
@@ -36,11 +36,12 @@ pub struct LiveReset<'a> {
     partitions: &'a [TopicPartition],
     /// The entries that this reset adds to the group's pauses.
     pub entries: Vec<Pause>,
-    /// Their end. It distinguishes them from the entries of others, and resumes the group if the caller is killed.
+    /// The time at which the entries expire. It distinguishes them from other pauses, and makes the group resume even
+    /// if the caller is killed.
     pub end: Millis,
 }
 
-/// The results of the two changes of a live reset.
+/// The results of a live reset's two changes: committing the offsets, and removing the pause.
 pub struct LiveResetOutcome<E> {
     /// The committed plan.
     pub reset: Result<ResetPlan, E>,
@@ -85,7 +86,7 @@ impl<'a> LiveReset<'a> {
         let reset = reset.await;
         let mut notes = Vec::new();
         if reset.is_err() {
-            // The reset's own error is the one to report.
+            // Ignore a failure to store the positions, so that it does not hide the error of the reset.
             let stored = self.group.store_released(&mut positions).await.unwrap_or_default();
             rewound.retain(|of| stored.contains(of));
             notes.extend(

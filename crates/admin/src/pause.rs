@@ -23,7 +23,8 @@ use crate::utc::Timestamp;
 use crate::{Error, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long `*` waits for a rebalancing classic group to show its topics.
+/// How long a pause of all topics (`*`) waits for a classic group to finish rebalancing. Until then, the group's
+/// description does not show its topics.
 const TOPICS_WAIT: Duration = Duration::from_secs(10);
 
 /// The pauses of a group that apply to existing partitions, with their ends. `None` stands for no end.
@@ -77,9 +78,11 @@ impl<'a> Pausable<'a> {
         }
     }
 
-    /// Adds entries, and returns when the coordinator has them. [`Self::await_release`] must then store the positions.
+    /// Adds pause entries, and returns when the coordinator has them. The result holds the positions for partitions
+    /// without a committed offset, which the caller must pass to [`Self::await_release`] to store them.
     ///
-    /// Fails with [`Error::NoPosition`] and changes nothing if a partition needs `start`.
+    /// Fails with [`Error::NoPosition`] and changes nothing if `start` is `None` and a partition has records but no
+    /// committed offset.
     pub async fn add(&self, added: &[Pause], start: Option<Start>) -> Result<Positions> {
         let positions = match self.kind {
             GroupType::Share => Positions::default(),
@@ -122,7 +125,7 @@ impl<'a> Pausable<'a> {
         edit(self.admin, self.id, ListEdit::Append, added).await
     }
 
-    /// Stores those of the positions whose partitions are released by now, and returns those partitions.
+    /// Commits the positions of the partitions that no member owns any more, and returns those partitions.
     pub async fn store_released(&self, positions: &mut Positions) -> Result<Vec<TopicPartition>> {
         if positions.is_empty() {
             return Ok(Vec::new());
@@ -350,8 +353,9 @@ pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Res
     Ok(Resumed { entries: resumed, notes })
 }
 
-/// Commits the log start offset in the partitions of `entries` that have records and no position, such as those that
-/// have been added during the pause. Returns those partitions, and the ones that lack the leader for it.
+/// Commits the log start offset in each partition of `entries` that has records but no committed offset, such as a
+/// partition that was added during the pause. Returns those partitions, and the partitions that were skipped because
+/// they have no leader.
 async fn store_missing(
     admin: &Admin,
     id: &str,
@@ -418,7 +422,8 @@ pub async fn covered(admin: &Admin, view: &GroupView, entries: &[Pause]) -> Resu
         if !described.has_consumers || described.group.assignor == AssignorSupport::STREAMS {
             return Ok(Paused::new());
         }
-        // A group that an earlier release has reduced stays paused, whatever its assignor.
+        // With an unsupported assignor, only the partitions that are still assigned count as not paused. An earlier
+        // release may have removed the others from the assignment, and then they stay paused.
         let is_ignored = obstacle(&described).is_some();
         let assigned = described.group.members.iter().flat_map(|member| &member.partitions);
         unenforced.extend(assigned.filter(|of| is_ignored || is_unsubscribed(&described, of)).cloned());

@@ -85,7 +85,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Returns the reports before any node has responded.
+    /// Returns an empty set of reports.
     pub fn new(peers: Peers) -> Self {
         Self { peers, responses: BTreeMap::new(), unsupported: BTreeSet::new(), failures: BTreeMap::new() }
     }

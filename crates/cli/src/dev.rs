@@ -79,7 +79,8 @@ impl Security {
     }
 }
 
-/// Returns a path with a suffix. The data directory has such neighbours because it may contain only partitions.
+/// Appends a suffix to a path's last component. Extra files are placed next to the data directory in this way, because
+/// the directory itself may contain only partitions.
 fn beside(path: &Path, suffix: &str) -> PathBuf {
     // Collecting the components removes a trailing slash.
     let mut name = path.components().collect::<PathBuf>().into_os_string();
@@ -163,7 +164,7 @@ pub fn run(args: &Args) -> Result<()> {
             });
         }
         if let Some(file) = &args.ready_file {
-            // A test that sees the ready file finds the other one too.
+            // Write the registry's file first, so that it exists by the time a test sees the ready file.
             if let Some(registry) = &node.service_ports.registry {
                 let file = registry_file(file);
                 write_ready_file(registry.url(), &file)
@@ -226,7 +227,8 @@ fn stdin_closed() -> oneshot::Receiver<()> {
     closed
 }
 
-/// Returns the file for the registry's URL. Scripts take the whole ready file as the address, so that has nothing else.
+/// Returns the file for the registry's URL. The URL cannot go into the ready file, because scripts take that file's
+/// whole content as the bootstrap address.
 fn registry_file(ready_file: &Path) -> PathBuf {
     beside(ready_file, ".registry")
 }

@@ -284,7 +284,7 @@ impl Reading {
                 note_committed(&consumer, group, &wanted).await?;
             }
             let joining = admin.client().waiting(&format!("joining group {group}"));
-            // The consumer reports whatever makes this fail.
+            // Ignore a failure here. The consumer runs into the same cause, and reports it.
             let _ = tokio::time::timeout(NOTE_TIMEOUT, note_deleted(admin, group, &wanted)).await;
             consumer.set_listener(Assigned(Arc::clone(&assigned), Some(joining)));
             consumer.subscribe(topics)?;

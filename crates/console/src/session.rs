@@ -96,7 +96,8 @@ impl Session {
         self.admin.client().api_timeout() * 3 / 10
     }
 
-    /// Logs in again, because connections outlive a changed password. Fails only if they reject that.
+    /// Logs in again on a new connection, because open connections outlive a changed password. Fails only if the
+    /// brokers reject the login.
     pub async fn verify(&self) -> Result<(), Failure> {
         *self.verified.lock() = Instant::now();
         match timeout(self.detail_timeout(), Admin::new(&self.config)?.client().updated_metadata()).await {

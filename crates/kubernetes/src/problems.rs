@@ -28,7 +28,7 @@ pub struct Problems {
     found: Vec<NodeProblem>,
     /// The stores of the brokers that tier.
     stores: BTreeMap<NodeId, StoreState>,
-    /// The brokers whose store is another copy than that of some other broker.
+    /// The brokers that use a different copy of the store than some other broker.
     split: BTreeSet<NodeId>,
 }
 
@@ -46,7 +46,8 @@ impl Problems {
         })
     }
 
-    /// Adds what the store of a pod lacks, and returns the obstacle until that is known.
+    /// Records how many offsets the store of a pod lacks. While the broker is still listing its objects, it returns the
+    /// obstacle to wait for.
     pub async fn list_store(
         &mut self,
         job: &Job,
@@ -97,14 +98,15 @@ impl Problems {
         for pod in pods {
             let before = job.recall(&key(pod.node))?.unwrap_or_default();
             let is_known = |kind: &str| before.split(',').chain(accepted.split(',')).any(|it| it == kind);
-            // An outage of something else may begin during the roll. But one pod with another copy of the store makes
-            // all brokers report that.
+            // A problem that all other brokers have too is an external outage, and not this pod's fault. A split store
+            // is the exception: a single pod with a different copy of the store makes all brokers report it.
             let is_general = |kind: &str| {
                 let is_split = kind == STORE && self.split.contains(&pod.node);
                 !is_split && !others.is_empty() && others.iter().all(|id| self.has(**id, kind))
             };
             let lacks_objects = self.stores.get(&pod.node).is_some_and(|it| it.missing_offsets > Some(0));
-            // Whether missing objects are new is decided by their number.
+            // Problems about missing objects are not compared by their kind. They are new only if more offsets are
+            // missing than before.
             let is_counted = |kind: &str| lacks_objects && [TIER_COPIES, TIER_READS].contains(&kind);
             let mut own = self.found.iter().filter(|it| it.node == pod.node);
             let (kind, text) = if !is_known(TIER_OBJECTS) && self.has_worse_store(job, pod.node, &others)? {
@@ -131,8 +133,8 @@ impl Problems {
         Ok(None)
     }
 
-    /// Returns whether a node's store lacks more than its predecessor's. If that was down, it had the store of
-    /// `others`.
+    /// Returns whether a node's store lacks more offsets than it did before the pod was replaced. If nothing was
+    /// recorded because the old pod was down, the store of `others` is the baseline.
     fn has_worse_store(&self, job: &Job, node: NodeId, others: &[&NodeId]) -> Result<bool> {
         let recorded = job.recall(&store_key(node))?.as_deref().and_then(StoreState::parse);
         let before = recorded.as_ref().or_else(|| others.iter().find_map(|id| self.stores.get(id)));

@@ -27,7 +27,7 @@ pub struct StoreState {
 }
 
 impl StoreState {
-    /// Returns the value of the record's entry.
+    /// Encodes this state as a value for the roll's stored record.
     pub fn encode(&self) -> String {
         format!(
             "{} {}",
@@ -41,8 +41,10 @@ impl StoreState {
         Some(Self { location: location.to_owned(), missing_offsets: missing.parse().ok() })
     }
 
-    /// Returns whether this store lacks more than the one `before` the stop. If that one's objects are unknown, as in
-    /// an earlier release, only another location can be the cause.
+    /// Returns whether this store lacks more offsets than the store `before` the pod's stop.
+    ///
+    /// The earlier number may be unknown, because older releases do not report it. Missing offsets then count only if
+    /// the store's location has changed.
     pub fn is_worse_than(&self, before: &Self) -> bool {
         match (self.missing_offsets.unwrap_or(0), before.missing_offsets) {
             (missing, Some(known)) => missing > known,

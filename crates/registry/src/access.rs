@@ -44,7 +44,7 @@ pub struct AccessConfig {
     pub address: IpAddr,
     /// Whether all callers are trusted without a login.
     pub allows_anonymous: bool,
-    /// Otherwise, which schemas a caller on this machine may change without a login.
+    /// The schemas that a caller on this machine may change without a login, unless `allows_anonymous` is set.
     pub local_rights: LocalRights,
     /// The means by which the brokers learn the callers' addresses.
     pub addresses: CallerAddresses,
@@ -159,7 +159,8 @@ impl Gate {
         Ok(Caller { trust, address: call.address })
     }
 
-    /// Returns the caller for a visitor of the console. One who has logged in acts through the console's listener.
+    /// Returns the caller for a visitor of the console. A visitor who has logged in keeps the console's client, and so
+    /// acts through the console's listener.
     pub fn admit_visitor(&self, visitor: &Visitor) -> Caller {
         let trust = match (&visitor.user, &self.config.identity) {
             (Some(user), _) => Trust::Visitor(user.clone(), visitor.client.clone()),

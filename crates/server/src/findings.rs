@@ -15,13 +15,13 @@ pub struct Finding {
     pub message: String,
 }
 
-/// What a finding changes. Each level includes those before it. A probe needs no login, so it shows only the short
-/// reason.
+/// The effect of a finding. Each level includes the effects of the levels before it. The readiness probes need no
+/// login, so they show only the short reason in the variant, and not the finding's message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// Health has a note.
+    /// `cluster health` shows a note.
     Note,
-    /// Health is degraded, and a roll stops at the pod that adds it.
+    /// `cluster health` is degraded. The chart's roll stops if a new pod introduces such a finding.
     Problem,
     /// The cluster can spare one node less, so `/health/ready?in-sync=true` fails.
     NotInSync(&'static str),

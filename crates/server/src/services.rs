@@ -53,8 +53,8 @@ pub enum HttpPort {
 /// The arguments with which a service starts.
 #[non_exhaustive]
 pub struct ServiceContext<'a> {
-    /// The way to the cluster for the service's users. It has no credential of the node. Its listener may be closed,
-    /// which does not concern the service's own work.
+    /// The client access for the service's users. It includes no credentials of the node. Its listener may be closed;
+    /// the service's own work does not depend on that listener.
     pub client: ClientAccess,
     /// Where those users log in.
     pub logins: Logins,

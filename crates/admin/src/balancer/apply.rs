@@ -179,7 +179,8 @@ impl Sender<'_> {
     }
 }
 
-/// Returns the error of a move that a repair prevents. The balancer pauses the partition unless it is transient.
+/// Returns the error for a move that must wait for a repair. Unless the error is transient, the balancer then pauses
+/// the partition.
 fn rejection(of: &TopicPartition, obstacle: Obstacle) -> Error {
     match obstacle {
         Obstacle::Unknown(_, error) => error,

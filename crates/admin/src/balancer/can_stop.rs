@@ -343,7 +343,8 @@ impl Suspects {
         }
     }
 
-    /// Returns the effect of stopping `node` if every remaining in-sync replica is a suspect.
+    /// Returns [`Effect::LosesIntactCopy`] if every in-sync replica that remains after stopping `node` is damaged, or
+    /// is on a broker whose damage is unknown.
     pub fn effect(
         &self,
         of: &TopicPartition,

@@ -52,15 +52,17 @@ pub struct Progress {
     pub stranded: Option<Stranded>,
     /// The partitions whose moves wait for a repair. They are known only while no move is in progress.
     pub awaited: Obstacles,
-    /// The number of their replicas on the brokers, without the stranded ones.
+    /// The number of replicas that the `awaited` partitions have on the retiring brokers. Stranded replicas are not
+    /// included.
     awaited_replicas: usize,
     /// The status of the loop.
     pub status: Status,
 }
 
 impl Progress {
-    /// Returns the error if only stranded partitions are left, or only their moves are in progress. Those may be all
-    /// that `balancer.max.moves.per.broker` allows. Replicas that a repair waits for do not move either.
+    /// Returns an error if the retirement cannot progress. That is the case if every remaining replica is stranded or
+    /// needed for a repair. It is also the case if only moves of stranded partitions are in progress, because they may
+    /// use up `balancer.max.moves.per.broker`.
     fn dead_end(&self) -> Option<Error> {
         let stranded_replicas = self.stranded.as_ref().map_or(0, |it| it.replicas);
         if self.awaited_replicas > 0 && self.awaited_replicas + stranded_replicas == self.replicas {
@@ -120,8 +122,8 @@ impl Retirement {
     /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
     /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run()).
     ///
-    /// Fails with [`Error::Stranded`] once partitions without a leader keep it from ending, and with
-    /// [`Error::NeededForRepair`] once repairs do. The brokers stay retiring.
+    /// Fails with [`Error::Stranded`] if partitions without a leader block the retirement, and with
+    /// [`Error::NeededForRepair`] if repairs block it. In both cases the brokers stay marked as retiring.
     pub async fn wait(&self, admin: &Admin, mut report: impl FnMut(Report)) -> Result<()> {
         let (mut driver, mut host) = (Driver::new(admin), Host::Trusted);
         let (mut replicas, mut active_at) = (usize::MAX, Instant::now());
@@ -214,7 +216,8 @@ impl Retirement {
         let listed = taken.snapshot.partitions().flat_map(|(.., partition)| &partition.replicas);
         let unlisted = taken.unlisted.iter().filter(is_retiring).count();
         let stranded = Stranded::find(&taken.snapshot, &self.brokers);
-        // The status also lists the moves that a repair has prevented.
+        // Check the snapshot for reassignments, because the status also lists moves that a repair has kept from
+        // starting.
         let is_moving = taken.snapshot.partitions().any(|(.., partition)| partition.is_reassigning());
         let removals = if is_moving { Removals::new() } else { removals(&taken.snapshot, &self.brokers) };
         let awaited = find_awaited(admin, &removals, TIMEOUT).await?;
@@ -234,7 +237,8 @@ fn removals(snapshot: &Snapshot, brokers: &BTreeSet<NodeId>) -> Removals {
     .collect()
 }
 
-/// The loop checks each move itself, and repeats a check that has failed.
+/// Returns the removals that a repair is known to block. Brokers that do not respond are ignored here, because the
+/// balancer's loop checks each move again before it starts it.
 async fn find_awaited(admin: &Admin, removals: &Removals, timeout: Duration) -> Result<Obstacles> {
     Ok(Obstacles::find(admin.client(), removals, timeout).await?.only_awaited())
 }

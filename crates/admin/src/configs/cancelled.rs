@@ -72,7 +72,8 @@ pub fn cancelled(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool
 
 /// Describes the configs of a new topic that others cancel, including those that it inherits from the brokers.
 pub async fn cancelled_in_new_topic(admin: &Admin, topic: &NewTopic) -> Vec<String> {
-    // A new topic's policy cancels nothing that was in effect.
+    // The cleanup policy and the tiering switch do not count as changes here. On a new topic, they cannot disable a
+    // config that was in effect before.
     let is_set = |name: &str| {
         ![POLICY, tiering::ENABLE].contains(&name) && topic.configs.iter().any(|(other, _)| other == name)
     };

@@ -75,7 +75,8 @@ impl ConfigPlan {
         });
         let mut caveats: Vec<_> = transitions.first().into_iter().flat_map(Transition::caveats).collect();
         if let Some(transition) = transitions.first().filter(|_| resource.kind == Kind::Topic) {
-            // Deleting a limit asks for nothing, but deleting its segment's config can cancel it.
+            // A deleted limit is not reported, because the user expects no effect from it. A deleted `segment.` config
+            // still counts, because its default can keep a limit from taking effect.
             let is_changed = |name: &str| {
                 transition.changed.contains(name)
                     && (name.starts_with("segment.") || !delete.iter().any(|it| it == name))

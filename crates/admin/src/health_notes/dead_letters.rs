@@ -52,7 +52,8 @@ async fn check(client: &Client, broker: NodeId) -> Result<Vec<String>> {
     Ok(notes.collect())
 }
 
-/// Returns what becomes of the dead letters of a broker with the configs `rules`, and the cause with its remedy.
+/// Checks whether `topic` can take dead letters from a broker with the configs `rules`. If not, returns whether they
+/// would wait or be lost, and the cause with its remedy.
 fn problem(topic: &DescribeConfigsResult, rules: &DescribeConfigsResult) -> Option<(&'static str, String)> {
     let (name, error) = (topic.resource_name.as_str(), ErrorCode::from_wire(topic.error_code));
     if error == ErrorCode::InvalidTopicException {

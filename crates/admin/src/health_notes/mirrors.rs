@@ -14,7 +14,7 @@ use crate::mirror_topics::{MirrorState, call, everything};
 /// The most characters of a detail. It may quote the source.
 const DETAIL_CHARS_MAX: usize = 200;
 
-/// The words that follow a mirror's name, and one example if there is any.
+/// The text that follows the mirror's name in a note, and an optional example.
 type Cause = (String, Option<String>);
 
 /// Returns a line for each cause that one of `brokers` reports for a mirror.
@@ -38,7 +38,7 @@ pub async fn notes(client: &Client, brokers: &[NodeId], timeout: Duration) -> Ve
     causes.into_iter().map(line).collect()
 }
 
-/// Returns what the sync loop has published.
+/// Returns the causes that the sync loop has published in the mirror's `status.` configs.
 fn of_status(mirror: &MirrorDescription) -> impl Iterator<Item = Cause> {
     mirror.configs.iter().filter_map(|config| {
         let cause = match Finding::ALL.iter().find(|it| it.key() == &*config.key) {
@@ -61,7 +61,7 @@ fn of_status(mirror: &MirrorDescription) -> impl Iterator<Item = Cause> {
     })
 }
 
-/// Returns what the leader of a topic's partitions reports.
+/// Returns the causes that the leaders of a mirror topic's partitions report.
 fn of_partitions(topic: &MirrorTopic) -> Vec<Cause> {
     let is_read_only =
         topic.state.as_deref().and_then(MirrorState::parse).is_some_and(MirrorState::is_read_only);

@@ -1,7 +1,8 @@
 //! Keeps a group's position in paused partitions that have no committed offset.
 //!
-//! Only the member knows such a position, and forgets it with the partition. The next owner would apply its reset
-//! policy, and `latest` would skip what is written during the pause.
+//! Only the member that reads such a partition knows its position, and the member forgets it when it gives the
+//! partition up. The next owner would apply `auto.offset.reset`, and with `latest` it would skip the records that were
+//! written during the pause.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ pub struct Positions(BTreeMap<TopicPartition, Offset>);
 /// The offsets between which a partition's position can be.
 pub(crate) struct Bounds {
     pub start: Offset,
-    /// The last stable offset, because a `read_committed` consumer at `latest` stands there.
+    /// The last stable offset. That is where a `read_committed` consumer starts with `latest`.
     pub end: Offset,
     pub is_empty: bool,
 }
@@ -141,7 +142,8 @@ impl Positions {
         }
         match admin.commit_offsets(group, &offsets).await {
             Ok(()) => self.0.retain(|of, _| !offsets.contains_key(of)),
-            // A rebalancing classic group does not show its owners.
+            // A member may still own the partitions, because a classic group does not show its owners while it
+            // rebalances. The positions stay pending.
             Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => return Ok(Vec::new()),
             Err(error) if error.is_retriable() => return Err(error.into()),
             Err(error) => return Err(Error::PositionRejected(group.into(), error)),

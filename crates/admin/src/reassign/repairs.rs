@@ -27,7 +27,8 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// Decides for one partition, from its `damage` and the `failures` of the running brokers to report any.
+    /// Returns the obstacle to removing replicas from one partition, if there is one. `damage` is what its replicas
+    /// have reported, and `failures` has the running brokers whose report could not be fetched.
     pub fn of(
         replicas: &[NodeId],
         removed: &BTreeSet<NodeId>,
@@ -43,7 +44,8 @@ impl Obstacle {
         if let Some(id) = removed.iter().find(|id| damage.iter().any(|it| needs(it, **id))) {
             return Some(Self::Awaited(*id));
         }
-        // A broker that is being left is often the one that hangs, so its silence is no obstacle.
+        // A missing report from a broker that loses its replica is no obstacle. Replicas are often moved because that
+        // very broker hangs.
         let mut kept = replicas.iter().filter(|id| !removed.contains(id));
         kept.find_map(|id| Some(Self::Unknown(*id, failures.get(id)?.clone())))
     }
@@ -77,7 +79,7 @@ impl Obstacles {
         Ok(Self(affected.filter_map(obstacle).collect()))
     }
 
-    /// Returns those that a repair is known to cause.
+    /// Returns only the obstacles that a repair is known to cause, without those of brokers that have not reported.
     #[must_use]
     pub fn only_awaited(mut self) -> Self {
         self.0.retain(|_, it| matches!(it, Obstacle::Awaited(_)));

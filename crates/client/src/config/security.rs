@@ -58,7 +58,7 @@ impl ClientConfig {
         Self { trust: listener.map(|it| Shared(AssertUnwindSafe(Arc::new(it)))), ..self }
     }
 
-    /// Returns the argument of [`Self::trusting`].
+    /// Returns the listener's trust store that was set with [`Self::trusting`], if any.
     #[doc(hidden)]
     pub fn trust_source(&self) -> Option<TrustSource> {
         self.trust.as_ref().map(|it| TrustSource::clone(&it.0))

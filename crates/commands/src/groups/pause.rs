@@ -59,7 +59,8 @@ pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         StartAt::Earliest => Start::Earliest,
         StartAt::Latest => Start::Latest,
     });
-    // The pause stores offsets, which would hide a mistaken topic. A failed lookup only loses the note.
+    // Find the unread topics before pausing. The pause commits offsets, after which a mistyped topic would look as if
+    // the group read it. If the lookup fails, only the note is lost.
     let unread = unread_topics(admin, args, group.kind).await.unwrap_or_default();
     let mut positions = group.add(&added, start).await?;
     if group.kind != GroupType::Share {

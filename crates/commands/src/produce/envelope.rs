@@ -70,7 +70,7 @@ pub fn read(line: &[u8], is_json: [bool; 2]) -> Result<OwnedRecord> {
     let mut own_headers = Vec::new();
     let headers = object.get("headers").cloned().unwrap_or_else(|| Value::Array(Vec::new()));
     let Value::Array(headers) = headers else { return usage("headers: expected an array") };
-    // The parsed values have their long numbers rounded.
+    // Take the values from the source text, because parsing has rounded long numbers.
     let source = Json::parse(text)?;
     let [key, value, header_sources] = source.fields(["key", "value", "headers"]);
     for (header, source) in headers.into_iter().zip(header_sources.items()) {

@@ -12,7 +12,8 @@ pub enum Side {
     Tier,
 }
 
-/// Returns whether the log is only behind a tier whose last segment cannot be read. It can then only keep the tier.
+/// Returns whether the log is merely behind its tier, and cannot catch up because the tier's last segment is
+/// unreadable. Keeping the tier is then the only possible resolution.
 pub fn is_blocked(conflict: &RebuildConflict) -> bool {
     conflict.tier_loss_segments < 0
 }

@@ -94,8 +94,11 @@ pub async fn reset(visit: &Visit) -> Outcome {
     form.submit(page, change).await
 }
 
-/// Returns the value of the field `basis`, or fails if the submitted one differs. It covers the ids of the topics, and
-/// the current offsets of `plan`. Those of a running group keep changing, so its reset passes no plan.
+/// Returns the form's hidden field `basis`, a fingerprint of the state that the user reviews. Fails if a submitted
+/// fingerprint differs, because that state has changed since the review.
+///
+/// The fingerprint covers the ids of the topics, and the current offsets in `plan`. A running group's offsets keep
+/// changing, so its reset passes no plan.
 async fn basis(
     visit: &Visit,
     partitions: impl IntoIterator<Item = &TopicPartition>,

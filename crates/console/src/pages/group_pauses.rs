@@ -62,7 +62,8 @@ pub async fn pause(visit: &Visit) -> Outcome {
             }
         };
         let added = pause::entries_for(admin, &selections(visit)?, end).await?;
-        // It completes even if the request is cancelled, so that no position is lost.
+        // The pause runs in its own task, so that it completes and stores the positions even if the HTTP request is
+        // cancelled.
         let paused = tokio::spawn(add(admin.clone(), id.clone(), added, start, live_reset::wait(visit)));
         let caveat = paused.await.expect("invariant: the pause is neither cancelled nor does it panic")?;
         let caveat = caveat.map(|it| format!(" Note that {it}.")).unwrap_or_default();
@@ -74,7 +75,8 @@ pub async fn pause(visit: &Visit) -> Outcome {
     form.submit(subpage(id, "Pause partitions"), change).await
 }
 
-/// Adds the entries, and waits for the release only to store positions. Returns the group's caveat.
+/// Adds the pause entries, and returns the group's caveat. It waits for the members to release their partitions only if
+/// there are positions to store.
 async fn add(
     admin: Admin,
     id: String,

@@ -46,7 +46,8 @@ pub async fn plan(
 ) -> Result<(ResetPlan, Pausing), Failure> {
     let admin = visit.admin();
     match ResetPlan::checked(admin, kind, id, partitions, to).await {
-        // A pause needs the group's configs, which this visitor or this broker may lack.
+        // Offer a pause only if the group's configs can be read. The visitor may lack that right, or the broker may not
+        // support group configs.
         Err(Error::NotPaused { .. } | Error::StillOwned { .. })
             if pause::entries(admin, id).await.is_ok() =>
         {

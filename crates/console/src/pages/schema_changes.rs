@@ -17,7 +17,8 @@ use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, SCHEMAS};
 use crate::visit::{Outcome, Params, Reply, Visit};
 
-/// A larger schema is offered without indentation, which could take it past the registry's limit.
+/// The size of the largest schema that the form indents. Indenting a larger one could take it past the registry's size
+/// limit.
 const INDENTED_BYTES_MAX: usize = 512 << 10;
 
 const FORMATS: [(Format, &str); 3] =

@@ -28,7 +28,8 @@ struct Target {
 }
 
 impl Target {
-    /// Fails for an alias, whose pages show another subject than the one that would change.
+    /// Reads the subject that the request names. It fails for an alias, because an alias's pages show its target, while
+    /// a change would apply to the alias itself.
     async fn find(visit: &Visit) -> Result<Self, Failure> {
         let subject = Subject::new(visit.params.get("subject"));
         // Without a name, the change would apply to a whole context.

@@ -203,7 +203,7 @@ pub struct RecordView {
     lacks_headers: bool,
     href: String,
     download: String,
-    /// The form Produce with this record, unless the console is read-only.
+    /// The URL of the Produce form, prefilled with this record. It is `None` if the console is read-only.
     produce_again: Option<String>,
     /// Whether the record has a page to itself.
     is_alone: bool,

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::visit::Visit;
 
-/// The value of the form's choices of an encoding for base64. That for text is empty.
+/// The value that selects base64 in the form's encoding fields. The value for plain text is empty.
 pub const BASE64: &str = "base64";
 
 #[derive(Default)]
@@ -61,7 +61,8 @@ impl Draft {
         Ok(visit.console.offload(&visit.party(), build).await?)
     }
 
-    /// `as_json` has the JSON of each part that its subject's latest schema encodes to the stored bytes.
+    /// Builds the draft of a stored record. `as_json` has the JSON of the key and of the value, if the subject's latest
+    /// schema encodes that JSON to exactly the stored bytes.
     fn of(record: &ConsumerRecord, as_json: [Option<String>; 2]) -> Self {
         let mut draft = Self { is_tombstone: record.value.is_none(), ..Self::default() };
         let bytes = [&record.key, &record.value].map(|part| part.as_deref().unwrap_or_default());
@@ -113,7 +114,8 @@ fn reversible(bytes: &[u8], part: Part, decoded: &Decoded, encoder: &Encoder) ->
     (encoded.ok()? == bytes).then(|| text.to_owned())
 }
 
-/// Returns whether the bytes are UTF-8 without other control characters than these. A browser changes some others.
+/// Returns whether the bytes are UTF-8 with no control characters except `controls`. A browser alters some control
+/// characters in a form.
 fn is_text(bytes: &[u8], controls: &[char]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|it| !it.is_control() || controls.contains(&it)))
 }

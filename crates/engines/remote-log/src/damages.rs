@@ -1,6 +1,7 @@
 //! The missing and damaged objects that the readers of one log have needed.
 //!
-//! They belong to the log, so a report ends with its records or its replica.
+//! The reports are stored with the log. A report therefore disappears when its records are deleted, or when the replica
+//! is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

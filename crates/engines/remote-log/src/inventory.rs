@@ -17,7 +17,7 @@ const READS_IN_FLIGHT_MAX: usize = 16;
 pub struct Inventory {
     /// The segments whose three objects are complete.
     pub segments: Vec<Arc<RemoteSegment>>,
-    /// Why each other manifest cannot be used.
+    /// One message for each manifest that did not yield a segment, with its key and the reason.
     pub unusable: Vec<String>,
     /// The sizes of all objects in the folder, by key.
     pub objects: BTreeMap<String, u64>,

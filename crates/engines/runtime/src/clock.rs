@@ -23,7 +23,8 @@ pub trait Clock: Send + Sync {
         Duration::ZERO
     }
 
-    /// Returns how long the task at this place in the source falls behind the other tasks of a simulation.
+    /// Returns how long a simulation delays a task at this source location, so that other tasks can overtake it. It is
+    /// zero by default.
     fn delay_at(&self, _site: &'static Location<'static>) -> Duration {
         Duration::ZERO
     }

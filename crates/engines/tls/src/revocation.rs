@@ -46,9 +46,9 @@ pub struct Check {
 /// The certificates of a connected peer that a later CRL can revoke.
 #[derive(Debug)]
 pub struct PeerPath {
-    /// The certificates below the trusted one.
+    /// The certificates of the path from the peer's own up to the trusted certificate, which is not included.
     issued: Vec<Subject>,
-    /// The trusted one and those above it, which only the file revokes.
+    /// The trusted certificate and its issuers. Only the configured CRL file can revoke them, not a downloaded list.
     trusted: Vec<Subject>,
 }
 

@@ -21,12 +21,13 @@ use crate::update::ListenerUse;
 #[derive(Debug)]
 pub struct ServerTls(Arc<Reloadable<ServerConfig>>);
 
-/// The trust store that a listener has at each moment. It gives no access to the listener's keys.
+/// A handle to a listener's current trust store, which follows reloads. It gives no access to the listener's keys.
 #[derive(Clone)]
 pub struct TrustSource(Arc<Reloadable<ServerConfig>>);
 
 impl TrustSource {
-    /// Returns a client's settings with this trust store, which they keep following.
+    /// Returns a client's settings with this trust store. When the listener reloads its trust store, the client
+    /// follows.
     pub fn apply(&self, client: TlsSettings) -> TlsSettings {
         let listener = Arc::clone(&self.0);
         let current = move || client.with_trust_store_of(&listener.credentials().settings);

@@ -1,7 +1,8 @@
-//! Notices records that the source gets in a topic after its stop, until the mirror is deleted.
+//! Detects records that are written to a source topic after its mirroring was stopped. It watches until the mirror is
+//! deleted.
 //!
-//! It compares the sum of the source's end offsets with the one that `stop` has stored. What it cannot read is no
-//! finding, because a source is usually switched off after a migration.
+//! The check compares the sum of the source's end offsets with the sum that `ottla mirrors stop` has stored. A source
+//! that cannot be read is not reported, because a source is usually switched off after a migration.
 
 use std::collections::BTreeMap;
 
@@ -48,10 +49,11 @@ pub async fn watch(mut node: impl Node, mirror: String) {
     }
 }
 
-/// Returns the changes of the mirror's keys.
+/// Compares the stopped topics with the source, and returns the resulting edits of the mirror's `status.` keys.
 async fn check(node: &impl Node, mirror: &str, orders: &Orders) -> Edits {
     let stored = all_mirrors(&node.configs()).remove(mirror).unwrap_or_default();
-    // `stop` stores an end just before the topic leaves MIRRORING.
+    // A stored end is removed only if its topic has left the mirror or is aligning its log again. It must be kept in
+    // the state MIRRORING, because `stop` stores the end just before the topic leaves that state.
     let is_outdated =
         |topic: &str| orders.states.get(topic).is_none_or(|it| *it == MirrorState::LogAlignment);
     let outdated = stored.0.keys().filter(|key| key.strip_prefix(END_PREFIX).is_some_and(is_outdated));

@@ -28,9 +28,10 @@ pub enum Action {
         /// The configs.
         rates: Vec<Rate>,
     },
-    /// Subtracts entries from the throttle lists of a topic. Their brokers keep their rates if the request fails.
+    /// Subtracts entries from the throttle lists of a topic. If this request fails, the brokers of those entries keep
+    /// their throttle rates.
     Unlist(ListEdit),
-    /// Appends entries to the throttle lists of a topic. Their brokers need their rates first.
+    /// Appends entries to the throttle lists of a topic. The throttle rates of the entries' brokers must be set first.
     List(ListEdit),
     /// Reassigns a partition to the move's `target`, which may only reorder its replicas.
     ///
@@ -112,8 +113,8 @@ pub struct ListEdit {
     pub topic: Arc<str>,
     /// The entries for each list. A list without any stays as it is.
     pub entries: ThrottledReplicas,
-    /// Whether the snapshot shows entries, and only these. A removal then deletes the configs, which a subtraction
-    /// would leave with empty values.
+    /// Whether these entries are all that the topic's lists have in the snapshot, and the lists are not empty. A
+    /// removal then deletes the configs, because a subtraction would leave them with empty values.
     pub is_whole: bool,
 }
 

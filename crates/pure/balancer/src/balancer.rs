@@ -277,7 +277,8 @@ impl Balancer {
         };
         for it in self.memory.started.values().map(|started| &started.planned) {
             demand.dir_brokers.extend(it.dir.as_ref().map(|dir| dir.broker));
-            // If the start has failed, the target may lack the rates that show whose entries these are.
+            // The balancer recognises its throttle entries by the rates on their brokers. If a move has failed to start
+            // and a target broker is down, that broker may lack the rates, so the entries are not requested.
             let can_be_marked = snapshot.partition(it.id()).is_some_and(Partition::is_reassigning)
                 || it.adding().all(|id| snapshot.is_live(id));
             if it.copies() && can_be_marked {

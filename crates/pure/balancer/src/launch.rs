@@ -136,7 +136,8 @@ impl<'a> Launcher<'a> {
             }
             None => partition.replicas.iter().copied().chain(planned.adding()).collect(),
         };
-        // Without rates on their target, the entries would look like another tool's to the next instance.
+        // A broker that is down cannot get throttle rates. Without them, the next balancer instance would take the
+        // move's throttle entries for another tool's.
         if let Some(id) = planned.adding().find(|id| !self.snapshot.is_live(*id)) {
             return Err(format!("broker {id} is not running"));
         }

@@ -306,8 +306,9 @@ impl Throttles {
             if demand.starting.0.contains(id) || !(is_moving || demand.own.contains_key(id)) {
                 let visible = shown(lists, id.1);
                 if claim.released.is_none() {
-                    // An overlapping instance may have listed a move from the same source. Half of its entries would
-                    // look like another tool's.
+                    // A concurrent balancer instance may have added entries for a move of this partition from the same
+                    // source. Claim those too: if only the shared half were removed, the rest would look like another
+                    // tool's entries.
                     (0..2).for_each(|side| claim.entries[side].extend(&visible[side] - &claim.kept[side]));
                 }
                 let is_visible = (0..2).any(|side| !claim.entries[side].is_disjoint(&visible[side]));
@@ -445,7 +446,8 @@ fn list_edits(
         of_topic.flat_map(|(id, entries)| entries[side].iter().map(|broker| (id.1, *broker))).collect()
     };
     let added = [0, 1].map(|side| of_side(&demand.own, side));
-    // A running move must stay throttled. Before a new one, all entries go: the instance may die between the requests.
+    // The entries of a running move stay, so that it remains throttled. Before a new move of a partition, all its old
+    // entries are removed, because this instance may die between the two requests.
     let stays = |side: usize, entry: &(i32, NodeId)| {
         added[side].contains(entry) && !demand.starting.0.contains(&(topic_id, entry.0))
     };

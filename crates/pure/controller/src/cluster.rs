@@ -212,7 +212,8 @@ impl ClusterControl<'_> {
                     }
                     records.extend(replication.on_broker(BrokerChange::Gone(id)));
                 }
-                // A broker that is about to stop keeps sending heartbeats, and each record would prompt the next one.
+                // Do not fence a broker twice. A broker that is about to stop keeps sending heartbeats, and each new
+                // record would prompt another heartbeat.
                 BrokerState::ShutdownNow if self.state.broker(id).is_some_and(|broker| broker.fenced) => {}
                 BrokerState::Fenced | BrokerState::ShutdownNow => records.extend(self.fence(id)),
             }
@@ -246,7 +247,8 @@ impl ClusterControl<'_> {
             return Vec::new();
         }
         let mut records = DirectoryControl { state: self.state }.on_offline(id, &lost);
-        // An empty list means no change, so every heartbeat would write that record again.
+        // In the record, an empty list of directories means no change. Such a record would have no effect, and every
+        // heartbeat would write it again.
         if !left.is_empty() {
             records.push(change(id, epoch, |record| record.log_dirs = left));
         }

@@ -10,8 +10,9 @@ use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::api::report_logs::{ExtendedReportLogsRequest, UNKNOWN_END};
 
-/// The `last_epoch` that a broker reports for an empty log which has replaced a lost one of unknown length. Earlier
-/// releases take it for that of any empty log. A replacement with batches reports [`UNKNOWN_END`] instead.
+/// The `last_epoch` that a broker reports for an empty log that has replaced a lost log of unknown length. Earlier
+/// releases treat this value as an ordinary empty log. If the replacement has batches, the broker reports
+/// [`UNKNOWN_END`] as its lost end instead.
 pub const REPLACEMENT_EPOCH: i32 = -2;
 
 /// A topic id and a partition index.

@@ -299,8 +299,11 @@ impl<'a> PartitionChange<'a> {
         leader.map_or(clean(NodeId::NONE), unclean)
     }
 
-    /// Returns whether the reports show a loss, which only an unclean election may accept. A leader that has lost
-    /// some records itself reports them, so it may be elected without a replica that stays absent.
+    /// Returns whether electing `leader` by the best log would lose committed records according to the reports. Only an
+    /// unclean election may accept that.
+    ///
+    /// A candidate that has itself lost records reports that loss. It may therefore be elected while another replica
+    /// has not reported yet.
     fn needs_consent(&self, leader: NodeId) -> bool {
         let (reports, key) = (self.state.reports, (self.topic_id, self.index));
         let is_complete = self.replicas.iter().all(|id| reports.get(key, *id).is_some());
@@ -309,8 +312,8 @@ impl<'a> PartitionChange<'a> {
         matches!(self.election, Election::BestLog(_)) && (reuses_offsets || self.has_lost_eligible_logs())
     }
 
-    /// Returns whether one of the last eligible replicas has lost its log, and none that has kept its own can lead.
-    /// No report then shows where the committed records have ended.
+    /// Returns whether one of the last eligible replicas has lost its log, and none of those that kept their logs can
+    /// lead. No report then shows where the committed records ended.
     fn has_lost_eligible_logs(&self) -> bool {
         let (reports, key) = (self.state.reports, (self.topic_id, self.index));
         let eligible = self.replicas.iter().copied().filter(|id| self.partition.was_last_eligible(*id));

@@ -23,7 +23,7 @@ pub struct MetadataDelta {
     changes: MetadataChanges,
     /// Until a snapshot is whole its topics have no index by name, and what it changes of topics is not known.
     in_snapshot: bool,
-    /// When the records were written that are replayed next.
+    /// The time at which the records that are replayed next were written.
     time: Millis,
     /// The state at the begin of the metadata transaction that is open.
     transaction: Option<Box<(MetadataImage, MetadataChanges)>>,
@@ -109,7 +109,8 @@ impl MetadataDelta {
         MetadataImage { provenance, ..image.clone() }
     }
 
-    /// Sets the time of the following records. It is that of the image otherwise, which is too early.
+    /// Sets the time at which the following records were written. Without this call they get the time of the image,
+    /// which is too early.
     pub fn set_time(&mut self, time: Millis) {
         self.time = time;
     }

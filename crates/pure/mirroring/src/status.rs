@@ -22,7 +22,8 @@ pub const VERIFIED: &str = "status.verified";
 /// Set until the loop has checked the source's login, cluster id and rights.
 pub const UNCHECKED: &str = "status.unchecked";
 
-/// With a topic's name: the sum of the source's end offsets when the topic was stopped.
+/// The prefix of a key that ends with a topic's name. Its value is the sum of the source's end offsets when the topic
+/// was stopped.
 pub const END_PREFIX: &str = "status.end.";
 /// The [`Items`] of the stopped topics that have grown in the source.
 pub const LATE_WRITES: &str = "status.late.writes";

@@ -61,7 +61,8 @@ pub struct RaftConfig {
     /// Whether the leader's snapshot replaces a longer seed. A seed is a snapshot of epoch 0, which no leader wrote,
     /// such as imported data. Replicas may start from different seeds, and elections prefer the longest.
     pub adopts_leaders_seed: bool,
-    /// Whether a voter that has only a seed votes for a seed only once it knows that no voter has a longer one.
+    /// Whether an election among seeds waits for the longest one. If so, and neither the voter's nor the candidate's
+    /// log has more than a seed, the voter grants its vote only once it knows that no voter has a longer seed.
     pub awaits_longest_seed: bool,
     /// Of all random choices: election timeouts, bootstrap servers. Another one for every node and start.
     pub seed: u64,

@@ -1,24 +1,26 @@
 //! Decides whether a follower of a compacted log may have missed tombstones or markers.
 //!
-//! A leader drops a tombstone or a marker `delete.retention.ms` after it has cleaned it. A follower that has missed it
-//! would keep the deleted key, or the aborted records, for good. That needs both a long absence, and records that the
-//! leader has removed beyond the follower's end.
+//! A leader drops a tombstone or a transaction marker `delete.retention.ms` after it has cleaned it. A follower that
+//! never fetched it would keep the deleted key, or the aborted records, forever. This can happen only if the follower
+//! was absent for long, and the leader has removed records past the follower's log end.
 
 use ottla_model::{Millis, Monotonic};
 
-/// How often a copy is repeated because it has taken too long. With a very short retention, every copy may.
+/// The most times that a follower copies the whole log again because the previous copy took too long. With a very short
+/// `delete.retention.ms`, every copy may take too long.
 pub const REPEATED_COPIES_MAX: u32 = 3;
 
 /// What a follower knows of its time outside the ISR and the ELR.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Absence {
-    /// When it has left them, if that is known. It had all committed records then.
+    /// When the follower left the ISR and the ELR, if that is known. At that time it had all committed records.
     pub departure: Option<Millis>,
-    /// Whether it has lost some of those records since, so that its departure proves nothing.
+    /// Whether the follower has since lost committed records, so that the time of its departure proves nothing.
     pub has_lost_records: bool,
-    /// When a copy of the whole log has begun, which makes up for all that the follower had missed before.
+    /// When the follower began to copy the whole log. That copy makes up for everything that it had missed before.
     copy_began: Option<Monotonic>,
-    /// How often the log has been outdated since the follower was last in sync, or has resumed after a long pause.
+    /// How often the log has been marked as outdated. The count restarts when the follower is in sync, and after a long
+    /// pause between two responses.
     marks: u32,
     last_response: Option<Monotonic>,
 }
@@ -26,9 +28,10 @@ pub struct Absence {
 /// A fetch response for a compacted log, and the state of the follower that has received it.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactedResponse {
-    /// Whether offsets after the follower's end lack their records.
+    /// Whether the leader has removed records at offsets past the follower's log end.
     pub is_thinned: bool,
-    /// Whether the leader's high watermark is after the follower's end. It can be too low after a restart.
+    /// Whether the leader's high watermark is past the follower's log end. The high watermark can be too low after a
+    /// restart.
     pub is_behind: bool,
     /// Whether a copy of the whole log has yet to begin, because the log is empty or is known to be outdated.
     pub precedes_copy: bool,
@@ -48,7 +51,8 @@ impl Absence {
         last_written: impl FnOnce() -> Option<Millis>,
         (now, steady): (Millis, Monotonic),
     ) -> bool {
-        // The other half allows for the difference between the clocks of the controller, the leader and this broker.
+        // The limit is half of the retention. The other half is a margin for differences between the clocks of the
+        // controller, the leader and this broker.
         let limit_ms = response.delete_retention_ms / 2;
         if self
             .last_response
@@ -61,7 +65,8 @@ impl Absence {
             self.copy_began = Some(steady);
             return false;
         }
-        // The metadata alone may be old. The new records of a mirror can have gaps too.
+        // The follower is in sync only if it has also reached the high watermark, because its metadata may be stale.
+        // Gaps in the response do not matter then: the new records of a mirror can have gaps too.
         if response.is_eligible && !response.is_behind {
             *self = Self { departure: self.departure, ..Self::default() };
             return false;

@@ -37,7 +37,8 @@ pub struct Session {
     pub client: Client,
     pub producers: Producers,
     started: Instant,
-    /// A login takes another route once the credential of its mechanism has been deleted.
+    /// The route by which the login last succeeded. It can change, for example when the user's credential for that
+    /// mechanism is deleted.
     route: Option<Route>,
 }
 

@@ -62,7 +62,7 @@ pub struct Fetch<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Supply {
     Certain,
-    /// Some are not due, so a fetch without records ends the read.
+    /// The broker may withhold records that are not due yet. A fetch that returns no records therefore ends the read.
     MayBeWithheld,
 }
 
@@ -105,7 +105,8 @@ impl Fetch<'_> {
             if from < stable {
                 let deliveries =
                     Deliveries::of_partitions(&session.client, only, session.client.api_timeout()).await;
-                // The broker decides which records are due. This only shows from where it may withhold some.
+                // The broker decides which records are due. The limit is only the first offset from which it may
+                // withhold records.
                 let (end, supply) = match deliveries.pending.get(partition).map(|it| it.limit) {
                     Some(limit) if limit <= from => (stable, Supply::MayBeWithheld),
                     limit => (limit.map_or(stable, |it| it.min(stable)), Supply::Certain),

@@ -1,4 +1,4 @@
-//! Logs the mistakes in a client's setup that no retry can fix, and of which the client gets at most an error code.
+//! Logs mistakes in a client's setup that no retry can fix. The client itself gets at most an error code for them.
 //!
 //! A handler reports every error that it returns, with the values that it knows. This module decides which errors are
 //! such mistakes, and limits the rate of their lines.
@@ -97,7 +97,7 @@ pub fn report(
     }
 }
 
-/// Reports the error of a response that has a message, if it has an error.
+/// Reports the error code of a response, with the response's own message as the details. Does nothing on success.
 #[inline]
 pub fn report_response(
     broker: &Broker,

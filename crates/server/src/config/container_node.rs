@@ -1,8 +1,10 @@
 //! The single node that a container runs unless its variables describe another node.
 //!
-//! It has no TLS, logins or ACLs, and is its own quorum. It therefore starts neither with a variable that asks for
-//! security, nor on the data of a node that had security or peers. It takes the image's volume by itself only if it has
-//! formatted that, which the id of the directory shows.
+//! This *default node* has no TLS, logins or ACLs, and is its own quorum. It therefore does not start if a variable
+//! asks for security, or if its directory belongs to a node that had security or peers.
+//!
+//! Unless a variable names the image's volume, the node uses data on that volume only if a default node formatted it. A
+//! prefix of the directory id shows that.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,7 @@ use super::node::ServerConfig;
 use super::properties::{BUILT_IN, Properties};
 use super::security::is_secured;
 
-/// The place of a log directory that was chosen because it is the image's volume.
+/// The origin that is recorded for `log.dirs` when the image's volume was chosen automatically.
 pub(super) const VOLUME: &str = "the image's volume";
 
 /// How the node differs from that of plain `ottla`.
@@ -79,21 +81,22 @@ const PLAINTEXT: i16 = 0;
 const BOOTSTRAP_SNAPSHOT: &str = "00000000000000000000-0000000000.";
 /// The first bytes of the ids of the directories that the node formats.
 const DIRECTORY_ID_PREFIX: [u8; 5] = *b"ottla";
-/// The file that shows that a node with an authorizer has used such a directory. Without ACLs, its metadata does not.
+/// The marker file that shows that a node with an authorizer has used a default node's directory. The metadata would
+/// not show that if the node had no ACLs.
 const AUTHORIZER_MARK: &str = "ottla-had-authorizer";
 
 /// What decides the roles, the id and the quorum of a container's node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeKind {
-    /// Nothing does, so it is the node of this module.
+    /// Nothing sets them, so the container runs the default node.
     Default,
-    /// Only the overrides do. They apply to the default node's properties.
+    /// Only command-line overrides set them. The overrides apply on top of the default node's properties.
     Overridden,
-    /// A file or the variables do, and no built-in property applies.
+    /// A file or the variables set them, and no built-in property applies.
     Described,
 }
 
-/// How the node came by its directory.
+/// The way in which the node's log directory was chosen.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Choice {
     Automatic,
@@ -113,7 +116,7 @@ fn is_default_node_directory_id(id: Option<Uuid>) -> bool {
 /// If a node with an authorizer is about to use a default node's directory, keeps the default node from using it again.
 pub fn protect_from_default_node(config: &ServerConfig) -> io::Result<()> {
     let directory = &config.metadata_log_dir;
-    // The start reports a file that cannot be read.
+    // An unreadable `meta.properties` is ignored here. The node's start reports it later.
     let id = read_meta_properties(&RealDisk, directory).ok().flatten().and_then(|found| found.directory_id);
     let mark = directory.join(AUTHORIZER_MARK);
     if config.authorizer.is_some() && is_default_node_directory_id(id) && !mark.exists() {
@@ -138,7 +141,7 @@ pub(super) fn describes_another_node(name: &str) -> bool {
 pub(super) fn asks_for_security(name: &str, value: &str) -> bool {
     let (_, name) = split_listener_prefix(name);
     if WITH_PROTOCOLS.contains(&name) {
-        // A host may have any name.
+        // Ignore everything after `//`, because a host name may contain "ssl" or "sasl".
         let mut protocols = value.split(',').map(|entry| entry.split("//").next().unwrap_or(entry));
         return protocols.any(|it| ["SSL", "SASL"].iter().any(|word| it.to_uppercase().contains(word)));
     }
@@ -154,7 +157,7 @@ pub(super) fn follow_variables(properties: &mut Properties) {
         properties.set(BUILT_IN, "log.dirs", DIRECTORY);
     }
     if properties.given("log.dir").is_some() && properties.given("log.dirs").is_none() {
-        // It would take precedence.
+        // The built-in `log.dirs` would take precedence over the operator's `log.dir`.
         properties.remove("log.dirs");
     }
     let names = properties.value("controller.listener.names").unwrap_or_default();
@@ -234,7 +237,7 @@ pub(super) fn check_data(config: &ServerConfig, choice: Choice) -> Result<(), Un
     let directory = &config.metadata_log_dir;
     let sign = match read_meta_properties(&RealDisk, directory) {
         Ok(None) => None,
-        // The start fails with the cause.
+        // The operator has chosen this directory, so let the node's start report the error itself.
         Err(_) if choice == Choice::Operator => None,
         Err(error) => Some(format!("that cannot be identified ({error})")),
         Ok(Some(found)) if found.node_id != config.node_id => Some(format!("with the id {}", found.node_id)),
@@ -255,7 +258,8 @@ pub(super) fn check_data(config: &ServerConfig, choice: Choice) -> Result<(), Un
     sign.map_or(Ok(()), |sign| Err(foreign_data(directory, &sign)))
 }
 
-/// Returns what the metadata log has that a node with `config` would not have written, or would not enforce.
+/// Searches the metadata log for a sign of another node: a record that a node with `config` would not have written, or
+/// would not enforce. Returns the words for the error message.
 fn sign_in_metadata(config: &ServerConfig, has_formatted: bool) -> Option<String> {
     let log = metadata_log(&config.metadata_log_dir);
     if !log.is_dir() {

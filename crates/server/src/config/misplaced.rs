@@ -41,7 +41,7 @@ const OF_CONSUMERS: [&str; 16] = [
 /// The same for all clients.
 const OF_CLIENTS: [&str; 4] = ["bootstrap.servers", "client.id", "sasl.mechanism", "security.protocol"];
 
-/// Returns where a config belongs that a node does not have, if it is known.
+/// Returns a hint for a name that is no config of a node, if it is a known config of topics, groups or clients.
 pub(super) fn hint(name: &str) -> Option<String> {
     let of_resource = |def: &ConfigDef, kind: &str| match def.synonyms.first() {
         Some(synonym) => format!("it is a config of {kind}s; write {} to set their default", synonym.name),

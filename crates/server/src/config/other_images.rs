@@ -138,7 +138,8 @@ pub(super) fn use_volume(
             return Err(container_node::foreign_data(&volume, "and is not writable for this user"));
         }
         None if !of_image.is_dir() || has_mount && kind != NodeKind::Default => {}
-        // At its next start, such a node could not tell its own data from that of another node.
+        // A node with overridden roles, id or quorum does not take the volume by itself. At its next start, it could
+        // not tell its own data there from another node's.
         None if kind == NodeKind::Overridden => warnings.push(format!(
             "the data is in {default}, and is lost with the container; set KAFKA_LOG_DIRS={}",
             of_image.display()

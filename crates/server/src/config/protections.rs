@@ -88,9 +88,10 @@ pub fn is_protection(name: &str) -> bool {
     }
 }
 
-/// Returns the protection in which a name ends, after a prefix that a node does not read.
+/// Returns the protection that `name` ends with, if a prefix that a node does not read precedes it. Such a config has
+/// no effect, although the operator probably expects one.
 ///
-/// Plugins have the configs of their clients and servers under prefixes of their own, and those are no slips.
+/// Names under the prefixes of known plugins are not reported. They configure the plugins' own clients and servers.
 pub(super) fn behind_unread_prefix(name: &str, is_listener: impl Fn(&str) -> bool) -> Option<&'static str> {
     const OF_PLUGINS: [&str; 7] =
         ["listener.name.", "confluent.", "cruise.control.", "kafka.rest.", "zookeeper.", "rlmm.", "rsm."];

@@ -61,7 +61,8 @@ pub const SECRET_FILES: [(&str, &str); 5] = [
 #[derive(Clone, Debug)]
 pub struct Variables {
     values: BTreeMap<String, Secret>,
-    /// Those whose names start with the byte order mark of an environment file, without that mark.
+    /// The variables whose names start with the byte order mark of an environment file. The keys do not include that
+    /// mark.
     marked: BTreeMap<String, Secret>,
     /// `/`, except in tests.
     root: PathBuf,
@@ -202,7 +203,8 @@ impl Variables {
             error
         })?;
         config.is_container_default = kind == NodeKind::Default;
-        // Without a variable, only an override or a mount can have put other data into the node's directory.
+        // Check the directory only if it is the volume, or if a variable configures the node. Otherwise only an
+        // override or a mount can have put other data there.
         if config.is_container_default && (is_on_volume || self.has_kafka_config()) {
             let choice = if is_on_volume { Choice::Automatic } else { Choice::Operator };
             ServerConfigError::check(container_node::check_data(&config, choice).err())?;
@@ -230,7 +232,8 @@ impl Variables {
         self.configs().any(|(_, name, _)| definition(&name).is_some() && !name.starts_with("http."))
     }
 
-    /// Returns whether a variable asks for security. Beside none of Kafka's configs, the node only ignores it.
+    /// Returns whether a variable asks for security. It is always false if no variable sets a known config of Kafka,
+    /// because the default node then ignores such a variable.
     fn asks_for_security(&self, variable: &str) -> bool {
         let mut own = self.configs().filter(|(other, ..)| *other == variable);
         let names_jaas_file =

@@ -1,8 +1,8 @@
 //! Closes the open connections whose user or delegation token has been deleted, or whose certificate has been revoked.
 //!
-//! Each such connection gets a stop signal of its own in place of the listener's, so a request pays nothing for the
-//! check. A changed password closes no connection. The node's own user is exempt: without its connections, the cluster
-//! could not create that user again.
+//! A connection whose credentials can be withdrawn gets its own stop signal in place of the listener's, so the check
+//! adds no cost to a request. A changed password closes no connection. The node's own user is exempt: without its
+//! connections, the cluster could not create that user again.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -82,7 +82,8 @@ impl Revocations {
         let id = table.next_id;
         table.next_id += 1;
         table.connections.insert(id, Arc::clone(&watched));
-        // The task may have passed on the listener's signal already.
+        // If the listener is already stopping, the checking task may have signalled the connections before this one was
+        // added.
         if self.stopping.has_begun() {
             watched.stopping.begin();
         }

@@ -20,8 +20,8 @@ use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
 
-/// The snapshot with which a restored cluster begins. No log that began at offset 0 ever gets this far. That of a
-/// migration from ZooKeeper ends later, by its zxid.
+/// The id of the snapshot with which a restored cluster begins. No log that began at offset 0 ever reaches its end
+/// offset. The snapshot of a migration from ZooKeeper ends later still, because its zxid is added.
 pub(crate) const RESTORED: SnapshotId =
     SnapshotId { end: Offset(1_000_000_000_000), ..SnapshotId::BOOTSTRAP };
 

@@ -141,7 +141,8 @@ impl<R: LogRecord> Driver<R> {
         let Some(Download { id, path, file, content: Some(content) }) = self.download.take() else {
             unreachable!("the state machine completes a snapshot only after its last chunk")
         };
-        // A snapshot does not show which records a recovery has given up. Only a comparison with its leader does.
+        // After a quorum recovery, a snapshot does not show which of this log's records the recovery has given up. That
+        // stays unknown until the log has been compared with the leader's.
         let is_unknown =
             follows_recovery(id.epoch, &self.log) && !self.lineage.is_confirmed(self.raft.epoch());
         let keeps_log = R::CHECKS_LINEAGE && (is_unknown || id.end < self.lineage.committed);

@@ -16,10 +16,11 @@ struct Both<T> {
     ipv6: T,
 }
 
-/// Binds a port, and the same port of `::1` if the first is on 127.0.0.1. Only the first must succeed.
+/// Binds a port. If the address is 127.0.0.1, it also tries to bind the same port on `::1`, which may fail.
 ///
-/// Also returns an error to report if another process has a chosen port on `::1`, where it gets some of the clients of
-/// `localhost`. A machine without IPv6 causes none.
+/// The second result is an error for the caller to log. It is set if the port was configured explicitly and another
+/// process has it on `::1`, because that process then gets some of the clients of `localhost`. A machine without IPv6
+/// causes no such error.
 pub async fn bind_both_loopbacks(
     network: &dyn Network,
     options: ListenOptions<'_>,

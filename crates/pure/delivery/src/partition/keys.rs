@@ -35,7 +35,8 @@ impl Keys {
         self.hashes.keys().copied().filter(|offset| !self.heads.contains(offset))
     }
 
-    /// Returns the record that holds the most others, and of several the earliest.
+    /// Returns the offset of the record that holds back the most later records with its key. In a tie, the lowest
+    /// offset wins.
     pub fn longest_head(&self) -> Option<Offset> {
         let chains = Vec::from_iter(&self.chains);
         let holding = chains.chunk_by(|a, b| a.0 == b.0).filter(|chain| chain.len() > 1);

@@ -14,11 +14,13 @@ use crate::window::{RecordState, Status, Wait};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waiting {
     pub backoff_records: i64,
-    /// Only those that a read has found so far.
+    /// The number of records that wait for their delivery time. It includes only the records that a read has reached so
+    /// far.
     pub scheduled_records: i64,
-    /// The records behind another of their key. They count neither as pausing nor as scheduled.
+    /// The number of records that key order holds back, because an earlier record with the same key is not complete.
+    /// They are counted neither in `backoff_records` nor in `scheduled_records`.
     pub held_records: i64,
-    /// The record that holds the most others.
+    /// The offset of the record that holds back the most later records with its key.
     pub held_by: Option<Offset>,
     /// Whether the index of keys is full, so that no later record can be delivered.
     pub is_index_full: bool,
@@ -26,7 +28,8 @@ pub struct Waiting {
     pub next_due: Option<Millis>,
     /// Whether the window has too many spans to admit further offsets.
     pub is_blocked: bool,
-    /// Whether the records that pause leave no room for a first delivery.
+    /// Whether the records in a backoff pause have reached the limit on records in flight, so that no new record can be
+    /// delivered.
     pub is_full: bool,
     /// The first offset that the group has not read.
     pub end_offset: Offset,

@@ -20,7 +20,7 @@ const ENTRIES_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AssignorSupport {
     Tested,
-    /// Nothing in its assignments contradicts a removal.
+    /// The assignor is unknown. Its assignments have no user data that could conflict with the removal of a partition.
     Untested,
     /// Its members compare their partitions with each other or with their user data, and fail if they differ.
     Unsupported,

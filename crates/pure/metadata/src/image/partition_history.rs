@@ -1,7 +1,8 @@
-//! What the changes of a partition have shown, beyond its present state.
+//! Facts that follow from a partition's past changes, and that its present state does not show.
 //!
-//! No snapshot has this knowledge, so it differs between the nodes. Each method says what holds without it, and all
-//! values compare as equal.
+//! Metadata snapshots do not store these facts, so each node knows only those from the records that it has replayed.
+//! Each method documents its result when a fact is unknown. All values compare as equal, so that images stay
+//! comparable.
 
 use std::ops::RangeInclusive;
 
@@ -14,8 +15,8 @@ pub struct CleanElections {
     after: LeaderEpoch,
     /// The first epoch of the latest leader.
     leader_since: LeaderEpoch,
-    /// The first and the last epoch of a leader that has since led again after an outage. It has written the records
-    /// of these epochs, so it lacks one only if it has lost it.
+    /// The first and the last epoch in which a leader led before an outage, if the same replica led again afterwards.
+    /// It wrote the records of these epochs itself, but may have lost some during the outage.
     doubted: (LeaderEpoch, LeaderEpoch),
 }
 
@@ -59,18 +60,20 @@ pub struct Departures(Vec<Departure>);
 pub(super) struct Departure {
     pub replica: NodeId,
     pub time: Millis,
-    /// Whether it was one of the last replicas with all committed records, of which none has led since.
+    /// Whether the replica was among the last ones that had all committed records. It becomes false once one of those
+    /// replicas leads again.
     pub was_last: bool,
 }
 
 impl Departures {
-    /// Returns when a replica has left, or was added, if that is known.
+    /// Returns when a replica left the ISR and the ELR, or was added to the partition outside of them, if that is
+    /// known.
     pub fn time(&self, replica: NodeId) -> Option<Millis> {
         self.0.iter().find(|it| it.replica == replica).map(|it| it.time)
     }
 
-    /// Returns whether a replica is known to have been among the last ones with all committed records, of which none
-    /// has led since.
+    /// Returns whether a replica is known to have been among the last ones that had all committed records. It is false
+    /// once one of those replicas has led again.
     pub fn was_last(&self, replica: NodeId) -> bool {
         self.0.iter().any(|it| it.replica == replica && it.was_last)
     }

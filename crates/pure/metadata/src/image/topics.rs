@@ -141,8 +141,8 @@ impl PartitionRegistration {
         Ok(merged)
     }
 
-    /// Records whether the new leader lacks only records that were not committed. That is unknown for the last member
-    /// of an ISR without the ELR feature.
+    /// Records whether an election was clean, which means that the new leader has every committed record. Without the
+    /// ELR feature, that is unknown when the last member of the ISR returns.
     fn record_election(&mut self, previous: &Self) {
         let is_known = previous.has_leader() || previous.elr.contains(&self.leader);
         if !is_known || self.leader_recovery_state != LeaderRecoveryState::Recovered {
@@ -161,7 +161,8 @@ impl PartitionRegistration {
         let mut departures = std::mem::take(&mut self.departures);
         let all = departures.all_mut();
         all.retain(|it| self.replicas.contains(&it.replica) && !self.is_eligible(it.replica));
-        // A new outage, or the election of one of the last eligible replicas, ends the status of the earlier ones.
+        // Earlier departures lose `was_last` when a new outage begins, or when one of the last eligible replicas is
+        // elected.
         let is_new_outage = previous.has_leader() && !self.has_leader();
         if is_new_outage || is_elected && !previous.has_leader() && had_all {
             all.iter_mut().for_each(|it| it.was_last = false);

@@ -14,14 +14,15 @@ pub const ACTION_LIST_KEPT: i8 = 3;
 /// Makes every selected tiered replica list its objects again, and responds as [`ACTION_TIER_STATUS`] does. Needs ALTER
 /// on the cluster.
 pub const ACTION_LIST_TIER: i8 = 4;
-/// Describes those listings, and nothing else. [`ScrubResponse::damage`] has the offsets of the segments that the store
-/// lacks, `pending_replicas` counts the listings that have not ended, and `offline_replicas` those that have failed.
-/// Needs DESCRIBE on the cluster.
+/// Describes only the state of the listings that [`ACTION_LIST_TIER`] has started. [`ScrubResponse::damage`] has the
+/// offsets of the segments that the store lacks, `pending_replicas` counts the listings in progress, and
+/// `offline_replicas` the failed ones. Needs DESCRIBE on the cluster.
 pub const ACTION_TIER_STATUS: i8 = 5;
 
 /// A kept file with batches that were removed from a log.
 pub const KEPT_RECORDS: &str = "records";
-/// An empty kept file, for offsets without which a log is served.
+/// An empty kept file. It records a range of offsets that is missing from a log, while the partition is served without
+/// them.
 pub const KEPT_MISSING: &str = "missing";
 /// An empty kept file, for a log that was lost while no other replica was in sync. It has no offsets.
 pub const KEPT_UNKNOWN: &str = "unknown";
@@ -38,10 +39,11 @@ pub const STATE_LOST: &str = "lost";
 /// The cause of a lost range that may reach further than its last offset.
 pub const CAUSE_OPEN_END: &str = "the log may have had later offsets too, so it accepts no writes";
 
-/// The cause of the entry for the end that a replica has lost, while its partition has no leader.
+/// The `cause` of a [`ScrubDamage`] for committed records that a replica has lost at the end of its log, while the
+/// partition has no leader.
 pub const CAUSE_LOST_END: &str = "the log has lost these committed records; unless another replica has them, the partition \
     has no leader until you restore its files, or give up the offsets with `ottla elect unclean`";
-/// The cause of the entry for a replica that has lost its log, while its partition has no leader.
+/// The `cause` of a [`ScrubDamage`] for a replica that has lost its whole log, while the partition has no leader.
 pub const CAUSE_LOST_LOG: &str = "the log is lost, and may have had later offsets too; unless another eligible replica \
     has kept its log, the partition has no leader until you restore its files, or run `ottla elect unclean`";
 
@@ -88,7 +90,8 @@ pub struct ScrubResponse {
     pub hidden_damaged_replicas: i32,
     /// The number of selected replicas whose logs are open.
     pub replicas: i32,
-    /// The number of those whose requested pass, or one attempt at each repair after it, has not ended.
+    /// The number of open replicas that are still busy: the requested pass has not ended, or a repair has not had its
+    /// first attempt since.
     pub pending_replicas: i32,
     /// The number of selected replicas that cannot be scrubbed, because their logs are offline or not loaded yet.
     pub offline_replicas: i32,

@@ -1,7 +1,7 @@
-//! Reads the outcome of a transaction whose marker is lost from the records of its coordinator.
+//! Determines the outcome of a transaction whose marker is lost, from the records of the transaction coordinator.
 //!
-//! The coordinator's state has only the producer's last transaction, and not its partitions. Its log has earlier ones
-//! too, until compaction removes them, the oldest first.
+//! The coordinator's current state has only the producer's last transaction, and not that transaction's partitions. Its
+//! log also has earlier transactions, until compaction removes them, the oldest first.
 
 use ottla_model::ProducerEpoch;
 

@@ -98,7 +98,7 @@ impl Member {
 pub(crate) struct Assignment {
     /// By member id.
     pub members: BTreeMap<Str, Bytes>,
-    /// Whether it lacks a paused partition that the leader has assigned.
+    /// Whether the coordinator has removed a paused partition from what the group's leader assigned.
     pub is_reduced: bool,
 }
 

@@ -21,7 +21,8 @@ impl ClassicGroup {
             || self.stored_assignments().is_some_and(|it| self.may_reduce(&it))
     }
 
-    /// Decodes the assignments of all members. Returns `None` unless they alone say what the members consume.
+    /// Decodes the assignments of all members. Returns `None` if one cannot be decoded, or if they do not show what the
+    /// members consume: with another protocol type, or with the assignor of Kafka Streams.
     fn decode<'a>(&self, all: impl Iterator<Item = &'a Bytes>) -> Option<Vec<ConsumerProtocolAssignment>> {
         let decode =
             |bytes: &Bytes| if bytes.is_empty() { Some(Default::default()) } else { decode_embedded(bytes) };
@@ -30,8 +31,8 @@ impl ClassicGroup {
         is_standard.then(|| all.map(decode).collect())?
     }
 
-    /// Returns whether partitions may be removed from these assignments. A group that is reduced stays so, whatever its
-    /// assignor.
+    /// Returns whether paused partitions may be removed from these assignments. That depends on the assignor, unless a
+    /// pause has already removed partitions from the group.
     fn may_reduce(&self, assignments: &[ConsumerProtocolAssignment]) -> bool {
         let assignor = self.protocol_name.as_deref().unwrap_or_default();
         let has_user_data =
@@ -111,8 +112,10 @@ impl ClassicGroup {
         self.previously_assigned = (!self.withheld.is_empty()).then(|| self.assigned()).flatten();
     }
 
-    /// Derives what a loaded assignment withholds. If it is reduced, that is all that it lacks, because the pause may
-    /// be gone.
+    /// Reconstructs which partitions a pause has withheld, after the group was loaded from the log.
+    ///
+    /// If the assignment is marked as reduced, every subscribed partition that it lacks counts as withheld. The current
+    /// pauses cannot tell which, because they may have been removed since.
     pub(super) fn derive_withheld(&mut self, step: &Step<'_>) {
         let entries = Pauses::of(&step.image.configs.group(&self.id));
         let Some(assigned) = (self.is_reduced || !entries.is_empty()).then(|| self.assigned()).flatten()
@@ -121,7 +124,7 @@ impl ClassicGroup {
         };
         let subscribed = partitions_of(step.image, self.subscribed_topics.iter().flatten());
         let lacking = Vec::from_iter(subscribed.filter(|partition| !assigned.contains(partition)));
-        // Ottla 0.5.0 does not store the mark.
+        // Ottla 0.5.0 did not store `is_reduced`, so infer it if a paused partition is missing from the assignment.
         self.is_reduced |= lacking.iter().any(|(topic, index)| entries.covers(topic, *index));
         if self.is_reduced {
             let entry = |(topic, index): NamedPartition| Pause {

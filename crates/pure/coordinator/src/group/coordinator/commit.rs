@@ -82,7 +82,8 @@ impl GroupCoordinator {
         let group_id = group_id.clone();
         let Some(group) = self.groups.get_mut(&group_id) else { return };
 
-        // The version of the record that has this field cannot have the mark of a reset.
+        // A reset gets no expiry time. The only record version with that field has no tagged fields, so it could not
+        // carry the mark of a reset.
         let expire_timestamp =
             (request.retention_time_ms != -1 && !is_reset).then(|| now.wall + request.retention_time_ms);
         let level = self.cluster.metadata_version;

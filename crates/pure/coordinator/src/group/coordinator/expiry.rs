@@ -26,7 +26,8 @@ impl GroupCoordinator {
         self.topics_deleted(now, deleted);
         let mut tombstones = Vec::new();
         let mut dead = Vec::new();
-        // While a mirror is paused, nothing commits the offsets that it has copied, or their receipts.
+        // Offsets in mirrored topics must not expire. While a mirror is paused, nothing refreshes the offsets that it
+        // has copied, or their receipts.
         let configs = &self.cluster.image.configs;
         let is_mirrored =
             |topic: &str| TopicMirror::of(&configs.topic(topic)).is_some_and(|it| it.state.is_read_only());

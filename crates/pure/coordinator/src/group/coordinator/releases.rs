@@ -102,8 +102,11 @@ impl Group {
 }
 
 impl GroupCoordinator {
-    /// Removes a joining member's claims on released partitions, and on reset ones that it has not got since. They are
-    /// out of date, and would otherwise count as ownership for the leader, in an upgrade and after a failover.
+    /// Removes outdated claims from a joining member's list of owned partitions. A claim is outdated if its partition
+    /// is released, or was reset and has not been assigned to the member since.
+    ///
+    /// Such claims would otherwise count as ownership: for the group's leader, in an upgrade of the group and after a
+    /// failover.
     pub(super) fn void_claims(&self, group_id: &str, join: &mut Join) {
         let may_be_void = |group: &&Group| group.offsets.has_resets() || !group.pause.released.is_empty();
         let Some(group) = self.groups.get(group_id).filter(may_be_void) else { return };

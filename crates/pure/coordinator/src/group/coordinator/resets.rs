@@ -63,8 +63,9 @@ impl GroupCoordinator {
         partitions.iter().all(|it| group.is_released(it) && !group.is_being_assigned(image, it))
     }
 
-    /// Returns whether a commit is for a group that has pauses and no members. It resets the paused partitions, because
-    /// a member that was removed may join again and commit the record in its hand.
+    /// Returns whether a group has pauses and no members. A commit for such a group counts as a reset of the paused
+    /// partitions. That protects the offsets from a removed member that joins again and commits the record it was
+    /// processing.
     pub(super) fn is_paused_and_empty(&mut self, now: Now, group_id: &str) -> bool {
         let is_empty = |group: &&mut Group| group.body.as_ref().is_some_and(Body::is_empty);
         self.groups.get_mut(group_id).filter(is_empty).is_some_and(|group| {
@@ -79,7 +80,8 @@ impl GroupCoordinator {
         let Some(group) = self.groups.get(&request.group_id).filter(has_members) else {
             return BTreeSet::new();
         };
-        // A partition stays released until a record after its reset is committed.
+        // Resets that are still being written count too. Only a group with pause state can have any, because a
+        // partition stays released until a record after its reset is committed.
         let pending = match group.in_flight > 0 && !group.pause.is_unused() {
             true => self.pending_resets(&request.group_id),
             false => BTreeSet::new(),

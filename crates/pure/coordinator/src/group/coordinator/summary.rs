@@ -75,7 +75,8 @@ fn summarize(coordinator: &GroupCoordinator, id: &Str, group: &Group) -> Option<
     };
     let ownership = |topic: &Str, partition: i32| match (&group.body, &assigned) {
         (_, Some(assigned)) if assigned.contains(&(topic.clone(), partition)) => Ownership::Owned,
-        // After a pause, the members have yet to rejoin.
+        // The partition is withheld because of a pause, and the members have not rejoined yet. That is no fault of the
+        // assignor.
         (Some(Body::Classic(group)), _) if group.withheld.covers(topic, partition) => Ownership::Owned,
         (Some(body), Some(_)) if body.is_subscribed_to(topic) => Ownership::Unassigned,
         (_, Some(_)) => Ownership::Unsubscribed,

@@ -82,7 +82,8 @@ fn start(broker: &Arc<Broker>, partition: TopicPartition, to: Uuid) -> Result<()
             });
         }
     };
-    // An earlier request may have arrived while the log was being created.
+    // Drop the directory that an earlier request has stored. That request may have arrived while the log was being
+    // created, too late to be used.
     broker.log_dirs.requested.lock().take(&partition);
     if handle.view().is_offline() {
         return Err(ErrorCode::KafkaStorageError);

@@ -73,7 +73,8 @@ fn describe_controllers(
     context: &RequestContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    // The list would be empty, and a client would retry for ever. A controller without metadata knows no version yet.
+    // Before controllers register, the list of controllers would be empty, and a client would retry forever. A
+    // controller that has no metadata yet does not know the version, so it skips this check.
     if image.features.level(METADATA_VERSION) > 0
         && !image.metadata_version().supports_controller_registration()
     {

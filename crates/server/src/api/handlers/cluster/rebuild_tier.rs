@@ -34,7 +34,7 @@ pub async fn handle(
     }
     let (mut wait, mut steps) = (LogWait::new(&broker.partitions), Vec::new());
     for ExtendedRebuildPartition { topic_id, partition_index, log_start_offset, conflict } in partitions {
-        // A leader that waits for its tier may be waiting for this very request.
+        // Do not wait for a leader that is itself waiting for its tier. It may become ready only through this request.
         if !broker.partitions.by_id(topic_id, partition_index).is_ok_and(|it| it.awaited_epoch().is_some()) {
             wait.ready(TopicRef::Id(topic_id), partition_index).await;
         }

@@ -45,8 +45,8 @@ pub async fn handle(
     response
 }
 
-/// Removes the entries that set a quota for a host that does not resolve, and returns their results. Such a quota can
-/// still be removed.
+/// Takes the entries that set a quota for an unresolvable host out of `entries`, and returns their error results. An
+/// entry that only removes a quota is not checked.
 async fn remove_unresolved(
     entries: &mut Vec<AlterClientQuotasRequestEntryData>,
 ) -> Vec<AlterClientQuotasResponseEntryData> {

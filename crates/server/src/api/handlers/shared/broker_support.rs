@@ -106,7 +106,8 @@ impl Objections {
         const CORDONED: &str = broker_key!("cordoned.log.dirs").name();
         let image = node.image();
         let access = Access::new(node.broker(), context).quiet();
-        // The controller has another error for an older version, and for a sender without the right.
+        // Leave two cases to the controller, which has its own errors for them: an older metadata version, and a sender
+        // without ALTER_CONFIGS.
         if context.is_forwarded
             || !image.metadata_version().supports_cordoned_directories()
             || !access.allows_cluster(Operation::AlterConfigs)

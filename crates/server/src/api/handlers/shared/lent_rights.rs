@@ -27,7 +27,8 @@ pub struct Change<'a> {
     pub replaced: Option<Vec<&'a str>>,
 }
 
-/// Rejects a new name that no dead-letter topic can have. The prefix may be in the brokers' files, so only they check.
+/// Rejects a change that sets a group's dead-letter topic to a name that is not allowed. The required prefix may be set
+/// in the brokers' own files, so only a broker checks this, and not a controller.
 fn check_letter_topic(
     broker: &Broker,
     context: &RequestContext,
@@ -101,7 +102,7 @@ fn parsed(value: &str) -> &str {
     value.trim_matches(|it: char| it <= ' ')
 }
 
-/// A grant on the cluster covers every topic that no ACL denies.
+/// Returns whether the sender may create a topic. CREATE on the cluster covers every topic that no ACL denies.
 fn may_create(access: Access<'_>, topic: &str) -> bool {
     let has_general_grant = access.quiet().allows_cluster(Operation::Create)
         && !access.is_denied(Operation::Create, ResourceType::Topic, topic);

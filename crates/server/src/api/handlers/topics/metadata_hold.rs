@@ -1,7 +1,8 @@
 //! Holds back a Metadata response that is about to be out of date.
 //!
-//! A client asks for metadata as soon as it loses a leader, before the controller has replaced that. librdkafka then
-//! does not ask again for a second. kafkajs fails if the request that creates a topic reports it as unknown.
+//! A client requests metadata as soon as it loses a leader, before the controller has elected a new one. librdkafka
+//! then waits a second before its next request. A response also waits for a topic that its request creates, because
+//! kafkajs fails if that topic is reported as unknown.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -68,7 +68,8 @@ impl PendingProduce<'_> {
                     if !outcome.error.is_ok() {
                         self.count_error(self.topic_ref(*id, name), *index, outcome.error);
                     }
-                    // The mistakes that validation finds are reported there, with more details.
+                    // Report only the errors that do not come from a batch's validation. `report_invalid` reports
+                    // those, with more details.
                     if matches!(
                         outcome.error,
                         ErrorCode::RecordListTooLarge
@@ -96,7 +97,7 @@ impl PendingProduce<'_> {
         response
     }
 
-    /// Reports why a batch is invalid. Its response has the same message as Apache Kafka's, which often says less.
+    /// Logs why a batch is invalid. The client gets the same message as from Apache Kafka, which often says less.
     pub(super) fn report_invalid(&self, handle: &PartitionHandle, invalid: &InvalidBatch) {
         let reason = match invalid.record_errors.first() {
             // Why a payload does not match its schema may reveal its content.
