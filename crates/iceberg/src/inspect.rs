@@ -197,94 +197,105 @@ impl Inspector {
     /// Fails if offsets that are kept are past the topic's end, or if the topic's records before them differ from the
     /// table's rows.
     pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
-        let (is_forced, is_kept) =
-            (restart == Restart::Forced, matches!(restart, Restart::Kept | Restart::Forced));
-        let (topics, topic) = (self.topics().await?, self.topic(name)?);
+        let topics = self.topics().await?;
+        let topic = self.topic(name)?;
         if !topics.contains(&name.into()) {
             return Err(Error::Config(format!("iceberg.topics does not select the topic {name}")));
         }
         let version = self.catalog.load(&table_name(name)).await?;
         let version =
             version.ok_or_else(|| Error::Permanent(format!("the topic {name} has no table yet")))?;
-        let (before, mut after) = (version.metadata.offsets()?, self.cluster.earliest(&topic).await?);
+        let metadata = &version.metadata;
+        let before = metadata.offsets()?;
+        let mut after = self.cluster.earliest(&topic).await?;
+        // The table may belong to another topic with the same table name. It can change hands only if that topic is
+        // deleted, and only by starting from the earliest offsets.
         if let Some(owner) = before.as_ref().map(|it| &it.source).filter(|it| it.topic != name)
             && (restart != Restart::Earliest || self.cluster.topic(&owner.topic)?.is_some())
         {
             owner.check(&topic.source)?;
         }
-        let history = position::history(&self.catalog.files, &version.metadata).await?;
-        if is_kept && let Some(kept) = stored_offsets(&version.metadata, name)? {
-            // If the table's properties were restored from an older version, its rows are ahead of the kept offsets,
-            // and records would be copied twice.
-            let ends = position::no_ends(&topic);
-            // An operator who adopts a new topic id may not know that the table was rolled back, so demand a repair
-            // first.
-            if history.differs() && kept.source != topic.source
-                || position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends)
-                    .await?
-            {
-                return Err(History::error(name).into());
-            }
-            kept.positions
-                .keys()
-                .filter(|it| !after.positions.contains_key(it))
-                .try_for_each(|it| kept.check_end(*it, 0))?;
-            // Keep the offsets but drop their leader epochs, which belong to the earlier log.
-            after
-                .positions
-                .iter_mut()
-                .for_each(|(partition, it)| *it = kept.position(*partition).offset.into());
+        let history = position::history(&self.catalog.files, metadata).await?;
+
+        let keeps_offsets = matches!(restart, Restart::Kept | Restart::Forced);
+        if keeps_offsets {
+            self.keep_offsets(&topic, metadata, &history, &mut after).await?;
+            after.skipped = before.as_ref().map(|it| it.skipped.clone()).unwrap_or_default();
         }
-        after.skipped = before.as_ref().filter(|_| is_kept).map(|it| it.skipped.clone()).unwrap_or_default();
-        after.has_restarted = if restart == Restart::Earliest {
-            Some(true)
-        } else {
-            before.as_ref().map_or(Some(false), |it| it.has_restarted)
+        after.has_restarted = match restart {
+            Restart::Earliest => Some(true),
+            _ => before.as_ref().map_or(Some(false), |it| it.has_restarted),
         };
+        let access = (&*self.catalog.files, &self.cluster);
         let mut warning = None;
         if restart == Restart::Rows {
             let stored = match (&before, history.clone()) {
                 (None, History::EndsAt(offsets)) => offsets,
-                _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
+                _ => stored_offsets(metadata, name)?.unwrap_or(after),
             };
-            let access = (&*self.catalog.files, &self.cluster);
-            (after, warning) = position::actual(access, &version.metadata, &topic, &stored).await?;
+            (after, warning) = position::actual(access, metadata, &topic, &stored).await?;
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
+
         let mut status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // A repair proceeds despite a problem, because the rows may be those of an earlier topic. The next run then
         // demands an adoption.
-        status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
-        if let Some(before) = before.as_ref().filter(|it| is_kept && !is_forced && it.source != topic.source)
-        {
-            let access = (&*self.catalog.files, &self.cluster);
-            status.warning = last_rows::check(access, &version.metadata, &topic, before).await?;
-        } else if version.metadata.divergence().is_some() && is_kept {
-            status.warning = Some(
-                "the log has been truncated, so any new records before these offsets are skipped".into(),
-            );
-        } else if let Some(cause) = version.metadata.divergence().filter(|_| restart == Restart::Rows) {
+        if let Some(problem) = status.problem.clone().filter(|_| restart != Restart::Rows) {
+            return Err(problem);
+        }
+        match (restart, &before, metadata.divergence()) {
+            (Restart::Kept, Some(before), _) if before.source != topic.source => {
+                status.warning = last_rows::check(access, metadata, &topic, before).await?;
+            }
+            (Restart::Kept | Restart::Forced, _, Some(_)) => {
+                status.warning = Some(
+                    "the log has been truncated, so any new records before these offsets are skipped".into(),
+                );
+            }
             // Committing the repair would clear the recorded divergence. That is right only if the table was rolled
             // back to rows that the topic still has.
-            let access = (&*self.catalog.files, &self.cluster);
-            match last_rows::check(access, &version.metadata, &topic, &after).await {
+            (Restart::Rows, _, Some(cause)) => match last_rows::check(access, metadata, &topic, &after).await
+            {
                 Ok(None) if history.differs() => {}
                 Err(error) if !error.is_permanent() => return Err(error),
                 _ => return Err(Error::Diverged(cause)),
-            }
+            },
+            _ => {}
         }
-        let stored_ms = before.as_ref().and_then(|it| it.committed_ms);
-        let is_restored = matches!(&history, History::EndsAt(it) if it.committed_ms > stored_ms);
-        let rolled_back = version.metadata.anchor().map(|(id, _)| id).filter(|_| !is_restored);
-        let rolled_back =
-            rolled_back.filter(|id| history.differs() && version.metadata.snapshots.contains_key(id));
-        let table = Table::new(
-            Arc::clone(&self.catalog),
-            (version, history),
-            after,
-            Memory::new(self.config.buffer_bytes).share(),
-        )?;
+
+        let rolled_back = rolled_back_snapshot(metadata, &history, before.as_ref());
+        let share = Memory::new(self.config.buffer_bytes).share();
+        let table = Table::new(Arc::clone(&self.catalog), (version, history), after, share)?;
         Ok(AdoptPlan { before, after: status, rolled_back, table })
+    }
+
+    /// Moves the positions in `after` to the table's stored offsets, if it has any. Fails if the table needs a repair
+    /// first, or if it has records of a partition that the topic lacks.
+    async fn keep_offsets(
+        &self,
+        topic: &Topic,
+        table: &TableMetadata,
+        history: &History,
+        after: &mut Offsets,
+    ) -> Result<()> {
+        let name = &topic.source.topic;
+        let Some(kept) = stored_offsets(table, name)? else { return Ok(()) };
+        // An operator who adopts a new topic id may not know that the table was rolled back.
+        let hides_rollback = history.differs() && kept.source != topic.source;
+        // If the table's properties were restored from an older version, its rows are ahead of the kept offsets, and
+        // records would be copied twice.
+        let ends = position::no_ends(topic);
+        if hides_rollback || position::is_ahead(&self.catalog.files, table, (history, &kept), &ends).await? {
+            return Err(History::error(name).into());
+        }
+        for partition in kept.positions.keys().filter(|it| !after.positions.contains_key(it)) {
+            kept.check_end(*partition, 0)?;
+        }
+        // Keep the offsets but drop their leader epochs, which belong to the earlier log.
+        for (partition, position) in &mut after.positions {
+            *position = kept.position(*partition).offset.into();
+        }
+        Ok(())
     }
 
     /// Commits the new offsets with an empty snapshot, which fences any writer that still has the old ones.
@@ -314,4 +325,13 @@ impl AdoptPlan {
     pub fn offsets(&self) -> &Offsets {
         &self.table.offsets
     }
+}
+
+/// Returns the value of [`AdoptPlan::rolled_back`]. `stored` are the offsets in the table's property.
+fn rolled_back_snapshot(table: &TableMetadata, history: &History, stored: Option<&Offsets>) -> Option<i64> {
+    let (id, _) = table.anchor()?;
+    // If the rows are newer than the property, the property was restored, and no snapshot was rolled back.
+    let stored_ms = stored.and_then(|it| it.committed_ms);
+    let is_property_restored = matches!(history, History::EndsAt(rows) if rows.committed_ms > stored_ms);
+    (history.differs() && !is_property_restored && table.snapshots.contains_key(&id)).then_some(id)
 }

@@ -146,61 +146,87 @@ pub async fn actual(
     topic: &Topic,
     stored: &Offsets,
 ) -> Result<(Offsets, Option<String>)> {
-    let adopt = format!("ottla iceberg adopt FILE {}", topic.source.topic);
-    let ambiguous = || {
-        Error::Permanent(format!(
-            "the table may also have rows of an earlier log, so its rows do not show which records are missing. Copy the \
-             topic to a new table, with another iceberg.namespace, or add all of it with `{adopt} --to-earliest`"
-        ))
-    };
-    let mut warning = None;
-    let (mut actual, found) = match history(files, table).await? {
-        History::Agrees => return Ok((stored.clone(), None)),
-        History::EndsAt(offsets) if table.has_only_own_rows_added() => return Ok((offsets, None)),
-        // Another tool may have added some of the later files again.
-        History::EndsAt(offsets) => {
-            let is_restored = stored.committed_ms < offsets.committed_ms;
-            let has_restarted = if is_restored { offsets.has_restarted } else { stored.has_restarted };
-            let found =
-                find_rows(files, table, ranges_past(&offsets, &no_ends(topic)), -1, Scan::All).await?;
-            if has_restarted != Some(false) && !found.is_empty() {
-                return Err(ambiguous());
-            }
-            if let Some(gap) = describe_gap(&found, |it| offsets.position(it).offset) {
-                return Err(Error::Permanent(format!(
-                    "another tool has added rows, and {gap}. If the topic still has those records, roll that change \
-                     back and repeat this command. `{adopt}` accepts the rows as they are"
-                )));
-            }
-            (offsets, found)
+    match history(files, table).await? {
+        History::Agrees => Ok((stored.clone(), None)),
+        History::EndsAt(offsets) if table.has_only_own_rows_added() => Ok((offsets, None)),
+        History::EndsAt(offsets) => Ok((after_added_rows(files, table, topic, stored, offsets).await?, None)),
+        History::Unknown => {
+            let found = rows_past(files, table, stored, &no_ends(topic)).await?;
+            Ok((advanced(stored.clone(), found), None))
         }
-        History::Unknown => (stored.clone(), rows_past(files, table, stored, &no_ends(topic)).await?),
-        History::Behind if stored.has_restarted == Some(true) => return Err(ambiguous()),
-        History::Behind => {
-            let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);
-            for (partition, it) in &mut actual.positions {
-                // A leader epoch shows that records of this partition were copied before. Such a partition restarts at
-                // 0, so that the next run counts the records that the topic has since deleted as skipped.
-                let start = if it.leader_epoch.is_some() { 0 } else { starts.position(*partition).offset };
-                *it = it.offset.min(start).into();
-            }
-            let ranges = stored.positions.iter().map(|(partition, it)| (*partition, 0..it.offset));
-            let found =
-                find_rows(files, table, ranges.filter(|it| !it.1.is_empty()).collect(), -1, Scan::All)
-                    .await?;
-            // A gap cannot be told from rows that a user has deleted on purpose, and those must not return. So a gap
-            // only causes a warning.
-            warning = describe_gap(&found, |_| 0).map(|gap| {
-                format!(
-                    "{gap}. Those without a row count as deleted, and are not copied again; another \
-                     iceberg.namespace gets all records that the topic has"
-                )
-            });
-            (actual, found)
-        }
-    };
-    actual.positions.extend(found.into_iter().map(|(partition, rows)| (partition, rows.next.into())));
-    Ok((actual, warning))
+        History::Behind if stored.has_restarted == Some(true) => Err(ambiguous_rows(topic)),
+        History::Behind => after_remaining_rows((files, cluster), table, topic, stored).await,
+    }
+}
+
+/// Returns where the rows end if another tool has added rows after this writer's snapshot with `offsets`. That tool
+/// may have added some of the rolled-back files again. Fails unless the added rows continue without a gap.
+async fn after_added_rows(
+    files: &Files,
+    table: &TableMetadata,
+    topic: &Topic,
+    stored: &Offsets,
+    offsets: Offsets,
+) -> Result<Offsets> {
+    let is_property_restored = stored.committed_ms < offsets.committed_ms;
+    let has_restarted = if is_property_restored { offsets.has_restarted } else { stored.has_restarted };
+    let found = find_rows(files, table, ranges_past(&offsets, &no_ends(topic)), -1, Scan::All).await?;
+    if has_restarted != Some(false) && !found.is_empty() {
+        return Err(ambiguous_rows(topic));
+    }
+    if let Some(gap) = describe_gap(&found, |it| offsets.position(it).offset) {
+        return Err(Error::Permanent(format!(
+            "another tool has added rows, and {gap}. If the topic still has those records, roll that change back and \
+             repeat this command. `ottla iceberg adopt FILE {}` accepts the rows as they are",
+            topic.source.topic
+        )));
+    }
+    Ok(advanced(offsets, found))
+}
+
+/// Returns where the rows end if no snapshot shows that, by reading all rows before the `stored` offsets. Also returns
+/// a warning if those rows have a gap.
+async fn after_remaining_rows(
+    (files, cluster): (&Files, &Cluster),
+    table: &TableMetadata,
+    topic: &Topic,
+    stored: &Offsets,
+) -> Result<(Offsets, Option<String>)> {
+    let log_starts = cluster.earliest(topic).await?;
+    let mut without_rows = stored.clone();
+    for (partition, it) in &mut without_rows.positions {
+        // A leader epoch shows that records of this partition were copied before. If no row is left, the partition
+        // restarts at 0, so that the next run counts the records that the topic has since deleted as skipped.
+        let start = if it.leader_epoch.is_some() { 0 } else { log_starts.position(*partition).offset };
+        *it = it.offset.min(start).into();
+    }
+    let ranges = stored.positions.iter().map(|(partition, it)| (*partition, 0..it.offset));
+    let found =
+        find_rows(files, table, ranges.filter(|it| !it.1.is_empty()).collect(), -1, Scan::All).await?;
+    // A gap looks the same as rows that a user has deleted on purpose, and those must not return. So a gap only causes
+    // a warning.
+    let warning = describe_gap(&found, |_| 0).map(|gap| {
+        format!(
+            "{gap}. Those without a row count as deleted, and are not copied again; another iceberg.namespace gets \
+             all records that the topic has"
+        )
+    });
+    Ok((advanced(without_rows, found), warning))
+}
+
+/// Moves the position of each partition in `found` past its last row.
+fn advanced(mut offsets: Offsets, found: Found) -> Offsets {
+    offsets.positions.extend(found.into_iter().map(|(partition, rows)| (partition, rows.next.into())));
+    offsets
+}
+
+fn ambiguous_rows(topic: &Topic) -> Error {
+    Error::Permanent(format!(
+        "the table may also have rows of an earlier log, so its rows do not show which records are missing. Copy the \
+         topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE {} \
+         --to-earliest`",
+        topic.source.topic
+    ))
 }
 
 /// Describes the first partition that does not have one row for each offset from its `first` one to its last row.

@@ -152,33 +152,20 @@ impl<'a> Worker<'a> {
             && !is_ending
         {
             context.interruptible(table.reload()).await?;
-            (stopped.at, stopped.must_reload) = (sum(&table.committed), false);
+            stopped.at = sum(&table.committed);
+            stopped.must_reload = false;
         }
         if let Some(table) = table.as_mut().filter(|it| it.has_changes()) {
-            // Commit without delay if the topic has been deleted, because the pending rows are then the only copy of
-            // their records.
-            if is_ending
-                || table.is_committing()
-                || self.last_commit.elapsed() >= self.target_lag
-                || self.last_seen.is_none()
-                || self.stopped.is_some()
-            {
+            // If the topic has been deleted, the pending rows are the only copy of their records.
+            let is_topic_deleted = self.last_seen.is_none();
+            let is_due = self.last_commit.elapsed() >= self.target_lag;
+            if is_ending || table.is_committing() || is_due || is_topic_deleted || self.stopped.is_some() {
                 self.commit(table).await?;
             }
             table.relieve().await?;
         }
         if let Some(table) = table {
-            match table.record_divergence().await {
-                Err(error) if error.is_permanent() => {
-                    warn!(topic = &**self.name, "cannot record the table's stop: {error}")
-                }
-                recorded => recorded?,
-            }
-            if let Some(cause) =
-                table.divergence.clone().filter(|_| self.failure.is_none() && !*context.shutdown.borrow())
-            {
-                return Err(Error::Diverged(cause));
-            }
+            self.check_divergence(table).await?;
         }
         let topic = context.cluster.topic(self.name);
         // A commit may have taken over another writer's offsets, and those may belong to another topic.
@@ -196,6 +183,21 @@ impl<'a> Worker<'a> {
                 *table = context.interruptible(self.open(&topic)).await?;
                 Ok(if table.is_none() && context.until == Until::End { Break(()) } else { Continue(()) })
             }
+        }
+    }
+
+    /// Stores a new divergence in the table. Fails if the table has one, unless the worker is already ending.
+    async fn check_divergence(&mut self, table: &mut Table) -> Result<()> {
+        match table.record_divergence().await {
+            Err(error) if error.is_permanent() => {
+                warn!(topic = &**self.name, "cannot record the table's stop: {error}")
+            }
+            recorded => recorded?,
+        }
+        let is_ending = self.failure.is_some() || *self.context.shutdown.borrow();
+        match &table.divergence {
+            Some(cause) if !is_ending => Err(Error::Diverged(cause.clone())),
+            _ => Ok(()),
         }
     }
 
@@ -228,11 +230,12 @@ impl<'a> Worker<'a> {
 
     /// Reports the table as stopped: in the log, for `status`, and in the metrics.
     async fn stop(&mut self, table: Option<&Table>, cause: &Error) {
-        let (context, topic) = (self.context, &**self.name);
+        let context = self.context;
+        let topic = &**self.name;
         let is_dropped = matches!(cause, Error::Dropped(_));
-        let is_lasting = !cause.is_refusal()
-            || !self.has_worked
-            || is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
+        let is_dropped_again = is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
+        // A lasting stop probably needs an operator. A server's rejection may pass, if the table has worked before.
+        let is_lasting = !cause.is_refusal() || !self.has_worked || is_dropped_again;
         let condition = if is_lasting { " if another table works" } else { "" };
         let retry =
             self.may_wait().then(|| format!(", and trying again in {} s{condition}", stop_pause().as_secs()));
