@@ -33,30 +33,42 @@ const CONDITIONAL: [(&str, &str, &str); 7] = [
 /// Describes the configs that others cancel, given a topic's `values` in effect. A pair of configs is reported only
 /// if one of them `is_changed`, and if both values are known.
 pub fn cancelled(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool) -> Vec<String> {
-    let finite = |name| limit(values, name).filter(|limit| *limit < i64::MAX);
-    let unmet_condition = |name: &str| {
-        CONDITIONAL
-            .iter()
-            .find(|(config, other, value)| *config == name && has(values, other, value) == Some(false))
-    };
-    let mut sentences = Vec::new();
+    let mut sentences = describe_unmet_conditions(topic, values, &is_changed);
+    sentences.extend(describe_large_segments(topic, values, &is_changed));
+    sentences
+}
+
+/// Describes each limit that has no effect, because a config that it depends on has the wrong value.
+fn describe_unmet_conditions(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool) -> Vec<String> {
     let is_default = |name: &str| {
         table::all_topic().any(|it| it.name == name && it.default == values.get(name).map(String::as_str))
     };
-    let is_affected = |&(name, other, _): &(&'static str, &str, &str)| {
-        finite(name).is_some() && (is_changed(name) || is_changed(other) && !is_default(name))
-    };
-    for (name, ..) in CONDITIONAL.into_iter().filter(is_affected) {
-        if let Some((_, other, value)) = unmet_condition(name) {
-            let current = values[*other].escape_debug();
-            let verb = if *other == POLICY { "include" } else { "be" };
+    let mut sentences = Vec::new();
+    for (name, condition, _) in CONDITIONAL {
+        // A change of the condition matters only if the limit differs from its default.
+        let is_affected = is_changed(name) || is_changed(condition) && !is_default(name);
+        if is_affected
+            && finite_limit(values, name).is_some()
+            && let Some((other, value)) = unmet_condition(values, name)
+        {
+            let current = values[other].escape_debug();
+            let verb = if other == POLICY { "include" } else { "be" };
             sentences.push(format!(
                 "in {topic}, {name} has no effect, because {other} is {current}; it must {verb} {value}"
             ));
         }
     }
-    for (name, of_segment) in BY_SEGMENT.into_iter().filter(|(name, _)| unmet_condition(name).is_none()) {
-        let Some((retained, segment)) = finite(name).zip(limit(values, of_segment)) else { continue };
+    sentences
+}
+
+/// Describes each retention limit that is smaller than a segment, so that a partition keeps more than the limit says.
+fn describe_large_segments(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (name, of_segment) in
+        BY_SEGMENT.into_iter().filter(|(name, _)| unmet_condition(values, name).is_none())
+    {
+        let Some(retained) = finite_limit(values, name) else { continue };
+        let Some(segment) = limit(values, of_segment) else { continue };
         let is_smallest = of_segment == "segment.bytes" && segment <= SEGMENT_BYTES_MIN;
         if retained < segment && (is_changed(name) || is_changed(of_segment)) && !is_smallest {
             sentences.push(format!(
@@ -68,6 +80,17 @@ pub fn cancelled(topic: &str, values: &Values, is_changed: impl Fn(&str) -> bool
         }
     }
     sentences
+}
+
+/// Returns a config that `name` depends on and the value that it needs, if it is known to have another value.
+fn unmet_condition(values: &Values, name: &str) -> Option<(&'static str, &'static str)> {
+    let mut conditions = CONDITIONAL.into_iter().filter(|(config, ..)| *config == name);
+    let (_, other, value) = conditions.find(|(_, other, value)| has(values, other, value) == Some(false))?;
+    Some((other, value))
+}
+
+fn finite_limit(values: &Values, name: &str) -> Option<i64> {
+    limit(values, name).filter(|limit| *limit < i64::MAX)
 }
 
 /// Describes the configs of a new topic that others cancel, including those that it inherits from the brokers.

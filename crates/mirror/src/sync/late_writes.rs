@@ -101,7 +101,8 @@ async fn source_ends(
     stored: &MirrorConfigs,
     topics: &[&str],
 ) -> Option<BTreeMap<String, End>> {
-    let (host, configs) = (node.clone(), orders.configs.clone());
+    let host = node.clone();
+    let configs = orders.configs.clone();
     let source =
         tokio::task::spawn_blocking(move || connect(host.source_client(&configs)?)).await.ok()?.ok()?;
     let metadata = read::contact(&source, orders).await.ok()?;
@@ -109,6 +110,7 @@ async fn source_ends(
     let found = offsets::lookup(&source, &Vec::from_iter(partitions), OffsetSpec::Latest, Leaderless::Skip)
         .await
         .ok()?;
+    // A topic has no sum if one of its partitions has no leader.
     let mut sums = BTreeMap::<_, Option<i64>>::new();
     for (of, end) in found {
         let sum = sums.entry(of.topic.to_string()).or_insert(Some(0));
@@ -117,6 +119,7 @@ async fn source_ends(
     let snapshot = Mutex::new(read::topics_of(&metadata));
     let has_grown = |topic: &&str| sums.get(*topic).copied().flatten() > stored_end(stored, topic);
     let grown = Vec::from_iter(topics.iter().copied().filter(has_grown));
+    // The configs of a topic that has grown show whether a mirror has written the new records.
     if !grown.is_empty() {
         let local_id = connect(node.client()).ok()?.metadata().await.ok()?.cluster_id.clone()?;
         SourceReader { admin: &source, snapshot: &snapshot, findings: &Findings::default() }
@@ -127,6 +130,7 @@ async fn source_ends(
     let described = snapshot.into_inner();
     let end = |(topic, sum): (String, Option<i64>)| {
         let is_copy = match &described.topics.get(&topic)?.configs {
+            // Without its configs, it is unknown who has written to the topic, so nothing is reported.
             Reading::Unknown if grown.contains(&&*topic) => return None,
             Reading::Known(configs) => configs
                 .get(STATE)

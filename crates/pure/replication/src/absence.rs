@@ -54,11 +54,9 @@ impl Absence {
         // The limit is half of the retention. The other half is a margin for differences between the clocks of the
         // controller, the leader and this broker.
         let limit_ms = response.delete_retention_ms / 2;
-        if self
-            .last_response
-            .replace(steady)
-            .is_some_and(|at| steady - at >= limit_ms.max(response.lag_ms_max))
-        {
+        let previous_response = self.last_response.replace(steady);
+        let was_paused = previous_response.is_some_and(|at| steady - at >= limit_ms.max(response.lag_ms_max));
+        if was_paused {
             self.marks = 0;
         }
         if response.precedes_copy {
@@ -72,12 +70,14 @@ impl Absence {
             return false;
         }
         let departure = self.departure.filter(|_| !self.has_lost_records);
-        let is_outdated = response.is_thinned
-            && self.marks <= REPEATED_COPIES_MAX
-            && self.copy_began.is_none_or(|began| steady - began >= limit_ms)
-            && departure.or_else(last_written).is_none_or(|since| (now - since).abs() >= limit_ms);
+        let may_copy_again = self.marks <= REPEATED_COPIES_MAX;
+        let has_recent_copy = self.copy_began.is_some_and(|began| steady - began < limit_ms);
+        let was_absent_long =
+            || departure.or_else(last_written).is_none_or(|since| (now - since).abs() >= limit_ms);
+        let is_outdated = response.is_thinned && may_copy_again && !has_recent_copy && was_absent_long();
         if is_outdated {
-            (self.marks, self.copy_began) = (self.marks + 1, Some(steady));
+            self.marks += 1;
+            self.copy_began = Some(steady);
         }
         is_outdated
     }

@@ -114,21 +114,25 @@ pub(super) fn behind_unread_prefix(name: &str, is_listener: impl Fn(&str) -> boo
     let ends =
         RESTRICTIONS.iter().filter_map(|base| Some((name.strip_suffix(base)?.strip_suffix('.')?, *base)));
     let (prefix, base) = ends.min_by_key(|(prefix, _)| prefix.len())?;
+    // A plugin's own client or server could have a config with this name too.
     let is_shared = OF_CLIENTS.iter().chain(&OF_SERVERS).any(|it| base.starts_with(it));
     let is_own_word = |word| OWN_WORDS.contains(&word) || word.starts_with("scram-") || is_listener(word);
-    let is_slip = match Vec::from_iter(prefix.split('.'))[..] {
+    let is_mistake = match Vec::from_iter(prefix.split('.'))[..] {
+        // The listener's name is missing.
         ["listener", "name"] | ["listener", "name", "oauthbearer"] => true,
+        // The config is not read under this mechanism.
         ["listener", "name", listener, mechanism] => {
             let is_of_other = base.starts_with("sasl.oauthbearer.") && mechanism != "oauthbearer";
             is_listener(listener) && (is_of_other || base.starts_with("ssl."))
         }
         ["confluent"] => !is_shared,
+        // A prefix that consists only of a node's own words belongs to no plugin.
         ref words => {
             words.iter().copied().all(is_own_word)
                 || !is_shared && !OF_PLUGINS.iter().any(|it| name.starts_with(it))
         }
     };
-    is_slip.then_some(base)
+    is_mistake.then_some(base)
 }
 
 /// Returns the topic policies in a node's own configs, where they would have no effect.

@@ -10,6 +10,7 @@ use ottla_auth::acl::{GROUP_PREFIX, PermissionType};
 
 use ottla_metadata::topic_policies::{self, TopicPolicies};
 use ottla_metadata::{ConfigResource, MetadataImage};
+use ottla_model::NodeId;
 use ottla_protocol::api::diagnose::NodeFinding;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -91,7 +92,9 @@ fn denies_groups(image: &MetadataImage) -> bool {
 
 /// Describes why replicas stay out of the ISR, or reject producers.
 async fn hindered_replicas(broker: &Broker, access: Access<'_>) -> Vec<String> {
-    let (table, id, mut messages) = (broker.partitions.table(), broker.context.node_id, Vec::new());
+    let table = broker.partitions.table();
+    let id = broker.context.node_id;
+    let mut messages = Vec::new();
     let is_suspect = |it: &&Arc<PartitionHandle>| {
         it.view().outdated().is_some()
             || it.view().needs_repair()
@@ -101,17 +104,7 @@ async fn hindered_replicas(broker: &Broker, access: Access<'_>) -> Vec<String> {
         table.partitions().filter(is_suspect).filter(|it| access.allows_topic(Describe, &it.name.topic));
     for handle in Vec::from_iter(suspects) {
         let name = &handle.name;
-        if let Some(outdated) = handle.view().outdated() {
-            let effect = match outdated.may_join() {
-                _ if handle.leadership().leads => {
-                    "it may serve deleted keys; it copies the log again once another replica leads"
-                }
-                true => "deleted keys can return if it leads or supplies a repair",
-                false => "it joins the ISR after it has copied the log again",
-            };
-            let cause = outdated.cause.map(|it| format!(". The copy has failed: {it}")).unwrap_or_default();
-            messages.push(format!("{name} on broker {id} may have missed tombstones, so {effect}{cause}"));
-        }
+        messages.extend(describe_outdated(handle, id));
         let found = handle.run(|it| Ok((it.lacks_room, it.log.delays_producers()))).await;
         let (lacks_room, delays_producers) = found.unwrap_or_default();
         if lacks_room {
@@ -131,6 +124,20 @@ async fn hindered_replicas(broker: &Broker, access: Access<'_>) -> Vec<String> {
         }
     }
     messages
+}
+
+/// Describes a replica on broker `id` whose compacted log may have missed tombstones, and what follows from that.
+fn describe_outdated(handle: &PartitionHandle, id: NodeId) -> Option<String> {
+    let outdated = handle.view().outdated()?;
+    let effect = if handle.leadership().leads {
+        "it may serve deleted keys; it copies the log again once another replica leads"
+    } else if outdated.may_join() {
+        "deleted keys can return if it leads or supplies a repair"
+    } else {
+        "it joins the ISR after it has copied the log again"
+    };
+    let cause = outdated.cause.map(|it| format!(". The copy has failed: {it}")).unwrap_or_default();
+    Some(format!("{} on broker {id} may have missed tombstones, so {effect}{cause}", handle.name))
 }
 
 /// Describes the share-partitions that deliver no further records.
