@@ -1,5 +1,9 @@
 //! The state that a log shares with its log directory, and with all logs of the process.
 
+mod checks_file;
+pub(crate) mod checksums;
+mod new_logs;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::PathBuf;

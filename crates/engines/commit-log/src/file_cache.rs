@@ -23,9 +23,9 @@ use rustix::io::Errno;
 pub(crate) use self::append_file::AppendFile;
 use self::open_file::OpenFile;
 use self::unsynced::UnsyncedFiles;
+use crate::damage::Findings;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::is_missing_or_unreadable;
-use crate::integrity::damage::Findings;
 use crate::reserve::{Reserve, ReservingDisk};
 
 /// The limits of a [`FileCache`], and how it waits for the disk.

@@ -11,15 +11,14 @@
 //! | `segment::transactions` | The checksum of a transaction index | Before its first use, and periodically |
 //! | `log::recover` | The batches after the recovery point | After a crash |
 //!
-//! [`inspection`] has the rules that divide a segment into good batches and [`damage`], and [`reporting_scan`] applies
-//! them to a published segment. A segment keeps its findings in `segment::damage`, and a log in `view::integrity` and
-//! [`known_gaps`].
+//! [`inspection`] has the rules that divide a segment into good batches and [damage](crate::damage), and
+//! [`reporting_scan`] applies them to a published segment. A segment keeps its findings in `segment::damage`, and a log
+//! in `view::integrity` and `damage::known_gaps`.
 
 pub(crate) mod batch_reader;
-pub(crate) mod damage;
 pub(crate) mod fetches;
+pub(crate) mod index_builder;
 pub(crate) mod inspection;
-pub(crate) mod known_gaps;
 pub(crate) mod reporting_scan;
 pub(crate) mod scrub;
 pub(crate) mod stored_indexes;

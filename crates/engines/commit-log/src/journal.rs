@@ -3,7 +3,7 @@
 //! A log writes its segment as usual, and copies the bytes to an [`Outbox`]. A *commit* appends the contents of all
 //! outboxes to a journal file and syncs it. A file is *retired* when the segments of its entries are synced. An entry
 //! is *live* from its outbox until then. After a crash, replay writes the live entries to their segments again.
-//! `docs/formats/journal.md` describes the files.
+//! That step is in `log_dir::journal_replay`. `docs/formats/journal.md` describes the files.
 //!
 //! The journal has no thread. Its owner calls [`Journal::commit`] on one, and [`Journal::maintain`] on another.
 //!
@@ -13,13 +13,10 @@
 //! - Files retire oldest first, so a `void` outlives the entries that it cancels.
 //! - After a failure nothing is committed or retired.
 
-mod destination;
-mod format;
-mod mark;
+pub(crate) mod format;
+pub(crate) mod mark;
 mod outbox;
-pub(crate) mod replay;
-mod segment_sync;
-pub(crate) mod stranded;
+pub(crate) mod segment_sync;
 mod upkeep;
 mod writer;
 
@@ -281,4 +278,4 @@ impl Journal {
 }
 
 /// A log number and the base offset of one of that log's segments.
-type SegmentKey = (u64, Offset);
+pub(crate) type SegmentKey = (u64, Offset);

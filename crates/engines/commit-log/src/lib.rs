@@ -16,6 +16,7 @@ pub mod checkpoint;
 pub mod claim;
 mod cleaner;
 mod config;
+mod damage;
 mod dir_shared;
 pub mod disk;
 pub mod epoch_cache;
@@ -46,6 +47,8 @@ pub use batch_run::{AbortedBatches, BatchRun};
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::{LogConfig, Tiering};
+pub use damage::known_gaps::KnownGaps;
+pub use damage::{Damage, DamageKind, DamageWatcher, Findings, Flaw, Proof, RepairState, RepairStatus};
 pub use dir_shared::{LogContext, Run};
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
@@ -53,21 +56,17 @@ pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use integrity::batch_reader::CheckedReader;
-pub use integrity::damage::{
-    Damage, DamageKind, DamageWatcher, Findings, Flaw, Proof, RepairState, RepairStatus,
-};
-pub use integrity::known_gaps::KnownGaps;
 pub use integrity::scrub::ScrubJob;
-pub use journal::replay::{OnDamage, ReplayOutcome};
 pub use journal::{Journal, JournalConfig, JournalStats, Outbox};
-pub use listing::directory::unlist_metadata_log;
 pub use listing::format::{ScrubPass, ScrubState};
-pub use listing::lost_logs::{ListedTrace, Traces};
 pub use load_progress::LoadProgress;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
 };
+pub use log_dir::checks::unlist_metadata_log;
+pub use log_dir::journal_replay::{OnDamage, ReplayOutcome};
+pub use log_dir::lost_logs::{ListedTrace, Traces};
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};

@@ -1,8 +1,16 @@
 //! The listing, `.ottla-checks`: what a log directory should contain.
 //!
-//! [`mod@format`] has the text and [`store`] the file. A start compares it with the [`directory`] and with
-//! [each log](compare). [`changes`] keeps it exact across a crash, and [`checksums`] shows whether a checkpoint that
-//! contradicts it is intact. [`lost_logs`] handles the logs of which nothing is left.
+//! [`mod@format`] has the text, and [`changes`] keeps it exact across a crash. The steps that use the listing are in
+//! the modules whose state they change:
+//!
+//! | Module | Step |
+//! |---|---|
+//! | `dir_shared::checks_file` | Reads and writes the file. |
+//! | `dir_shared::new_logs` | Records the logs that were created since it was written. |
+//! | `dir_shared::checksums` | Shows whether a checkpoint that contradicts it is intact. |
+//! | `log::compare`, `log::extra_segments` | Compare it with each log at a start. |
+//! | `log_dir::checks` | Compares it with the log directory at a start. |
+//! | `log_dir::lost_logs` | Handles the logs of which nothing is left. |
 //!
 //! Only an exact listing shows these differences in full:
 //!
@@ -33,12 +41,6 @@
 //!   most six bits also suffices.
 
 pub(crate) mod changes;
-pub(crate) mod checksums;
-pub(crate) mod compare;
 pub(crate) mod comparison;
-pub(crate) mod directory;
-mod extra_segments;
 pub(crate) mod format;
-pub(crate) mod lost_logs;
-mod new_logs;
-pub(crate) mod store;
+pub(crate) mod replacement_marker;

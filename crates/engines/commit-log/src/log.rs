@@ -12,12 +12,13 @@
 mod announce;
 mod append;
 mod clean_end;
+mod compare;
 mod epochs;
 mod epochs_file;
 mod export;
+mod extra_segments;
 mod full_disk;
 mod gaps;
-pub(crate) mod index_builder;
 mod invariants;
 mod journalling;
 mod load;
@@ -28,7 +29,6 @@ mod outdated;
 mod preallocation;
 mod recover;
 mod reindex;
-pub(crate) mod replacement_marker;
 mod replay;
 mod retention;
 mod retries;
@@ -56,12 +56,12 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
+use crate::damage::Findings;
 use crate::dir_shared::DirShared;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::file_cache::{AppendFile, FileCache};
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::integrity::damage::Findings;
 use crate::names::{self, offset_file};
 use crate::producer_state::{
     ProducerState, ProducerStates, TransactionProtocol, VerificationGuard, encode_snapshot,

@@ -3,7 +3,10 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
+pub(crate) mod checks;
 mod evidence;
+pub(crate) mod journal_replay;
+pub(crate) mod lost_logs;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +16,7 @@ use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use thiserror::Error;
 
+use self::journal_replay::{OnDamage, ReplayOutcome, replay};
 use crate::backlog::{Backlog, BacklogEntry, BacklogSender};
 use crate::checkpoint::{
     self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, META_PROPERTIES, MetaProperties,
@@ -23,7 +27,6 @@ use crate::config::LogConfig;
 use crate::dir_shared::{DirShared, LogContext, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError, unless_disk_full};
-use crate::journal::replay::{OnDamage, ReplayOutcome, replay};
 use crate::journal::{self, Journal, JournalConfig};
 use crate::listing::format::ListedLog;
 use crate::load_progress::LoadProgress;

@@ -3,7 +3,6 @@
 //! The caller chooses the sources. Nothing in the log changes before [`crate::Log::put_repaired`], and the rewrite
 //! fails if an offset would disappear that the caller has not accounted for with [`Holes`].
 
-pub(crate) mod exclusion;
 mod install;
 pub(crate) mod kept;
 mod loss;
@@ -17,8 +16,9 @@ use std::sync::Arc;
 
 use ottla_model::Offset;
 
+use crate::damage::exclusion;
+use crate::damage::{Damage, Flaw};
 use crate::error::StorageError;
-use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::{Reads, Window};
 use crate::integrity::inspection::{Inspection, Step};
 use crate::integrity::reporting_scan::Origin;

@@ -24,11 +24,11 @@ pub use self::integrity::DamagedSegment;
 use self::integrity::Integrity;
 pub(crate) use self::integrity::LogStartStore;
 pub use self::outdated::Outdated;
+use crate::damage::known_gaps::covers_loss;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
-use crate::integrity::known_gaps::covers_loss;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, Record};
 
+use crate::damage::exclusion::RewriteGuard;
 use crate::error::StorageError;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::{CheckedScan, Origin};
-use crate::repair::exclusion::RewriteGuard;
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 use crate::view::LogView;

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 use super::successor::Successor;
 use super::{FileCacheConfig, FileHandle};
+use crate::damage::DamageKind;
 use crate::disk::{DiskFile, Naming, OpenMode};
-use crate::integrity::damage::DamageKind;
 use crate::names;
 
 /// A file that a [`FileHandle`] has opened.

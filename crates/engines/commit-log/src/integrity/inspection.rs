@@ -13,10 +13,10 @@ use std::sync::Arc;
 use ottla_model::{LeaderEpoch, Offset};
 use ottla_record::{BatchHeader, HEADER_BYTES};
 
+use crate::damage::known_gaps::{KnownGaps, covers_loss, lacks_records};
+use crate::damage::{Damage, Flaw};
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
-use crate::integrity::damage::{Damage, Flaw};
-use crate::integrity::known_gaps::{KnownGaps, covers_loss, lacks_records};
 use crate::scan::{BatchAt, parse_any};
 use crate::segment::{Boundary, Segment};
 use window::{Reads, Window};

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
+use crate::damage::{Damage, Flaw};
 use crate::disk::OpenMode;
 use crate::error::StorageError;
-use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Expected, Inspection, Step};
 use crate::scan::BatchAt;

@@ -6,7 +6,7 @@ use ottla_model::Offset;
 
 use crate::epoch_cache::EpochCache;
 use crate::index::rules::IndexCheck;
-use crate::log::index_builder::IndexBuilder;
+use crate::integrity::index_builder::IndexBuilder;
 use crate::scan::{BatchAt, parse_any};
 
 /// The base offset and the length, with which a batch of any format begins.

@@ -8,7 +8,7 @@ use crate::error::{IoContext, StorageError};
 use crate::text_file::read_text;
 
 /// Returns the properties of a directory that has the mark, and the number of files that the mark names.
-pub(super) fn read(
+pub(crate) fn read(
     disk: &dyn Disk,
     dir: &Path,
 ) -> Result<Option<(MetaProperties, Option<usize>)>, StorageError> {
@@ -34,7 +34,7 @@ pub(super) fn set(disk: &dyn Disk, dir: &Path, files: usize) -> Result<(), Stora
 }
 
 /// Sets the number of files to 0 durably, before they are deleted. On a full disk it overwrites the digits in place.
-pub(super) fn expect_no_files(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+pub(crate) fn expect_no_files(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     match set(disk, dir, 0) {
         Err(error) if error.is_full() => {}
         outcome => return outcome,
@@ -49,7 +49,7 @@ pub(super) fn expect_no_files(disk: &dyn Disk, dir: &Path) -> Result<(), Storage
 }
 
 /// Restores the former version durably.
-pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     rewrite(disk, dir, MetaProperties::without_journal_mark)
 }
 

@@ -14,7 +14,7 @@ const FILES_PER_THREAD_MIN: usize = 16;
 
 /// Syncs each file through its handle, which remembers earlier failures. A sync of the whole file system would not, and
 /// would also wait for the data of all other topics.
-pub(super) fn sync_segments(files: &[&Arc<FileHandle>], threads_max: usize) -> Result<(), StorageError> {
+pub(crate) fn sync_segments(files: &[&Arc<FileHandle>], threads_max: usize) -> Result<(), StorageError> {
     let (next, errors) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
         while let Some(file) = files.get(next.fetch_add(1, Ordering::Relaxed)) {

@@ -8,9 +8,9 @@ use std::str::{FromStr, SplitAsciiWhitespace};
 use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::crc::crc32c;
 
+use crate::damage::Proof;
+use crate::damage::known_gaps::KnownGaps;
 use crate::index::Digest;
-use crate::integrity::damage::Proof;
-use crate::integrity::known_gaps::KnownGaps;
 use crate::segment::Staleness;
 
 const VERSION_LINE: &str = "version 1";

@@ -7,10 +7,10 @@ use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_record::{Batch, BatchHeader, StampedBatch, TimestampType, ValidBatch};
 
 use super::Log;
+use crate::damage::known_gaps::lacks_records;
 use crate::disk::DiskFile;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::integrity::known_gaps::lacks_records;
 use crate::listing::changes::Change;
 use crate::producer_state::{AppendOrigin, TxnMarker};
 use crate::scan::read_marker;

@@ -4,8 +4,8 @@ use ottla_model::Offset;
 
 use super::loader::Loader;
 use super::truncate::truncate_segment;
+use crate::damage::Flaw;
 use crate::error::StorageError;
-use crate::integrity::damage::Flaw;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Inspection, Step};
 

@@ -11,11 +11,11 @@ use ottla_model::{Millis, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
-use super::index_builder::IndexBuilder;
 use super::snapshot_source::SnapshotSource;
 use crate::checkpoint::EpochEntry;
 use crate::error::{IoContext, StorageError, is_unreadable};
 use crate::index::{AbortedTxn, IndexEntry};
+use crate::integrity::index_builder::IndexBuilder;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::Origin;
 use crate::integrity::uploads::Verifier;

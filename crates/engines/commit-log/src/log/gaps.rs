@@ -21,8 +21,8 @@ use ottla_model::{Offset, TopicPartition};
 use super::Log;
 use super::loader::Loader;
 use super::roll_marker::{RollMarker, remove_markers};
+use crate::damage::{Damage, Flaw, Proof};
 use crate::error::{StorageError, unless_disk_full};
-use crate::integrity::damage::{Damage, Flaw, Proof};
 use crate::segment::{Segment, Staleness};
 
 /// The gaps that loading a log has found, each as the offset at which it starts.

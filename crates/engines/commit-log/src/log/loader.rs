@@ -7,14 +7,14 @@ use ottla_model::{Millis, Offset};
 
 use super::roll_marker::RollMarker;
 use crate::config::LogConfig;
+use crate::damage::Findings;
+use crate::damage::known_gaps::KnownGaps;
 use crate::dir_shared::DirShared;
+use crate::dir_shared::checksums::Checksum;
 use crate::disk::Disk;
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
-use crate::integrity::damage::Findings;
 use crate::integrity::inspection::Expected;
-use crate::integrity::known_gaps::KnownGaps;
-use crate::listing::checksums::Checksum;
 use crate::listing::comparison::Comparison;
 use crate::listing::format::ListedLog;
 use crate::producer_state::ProducerStates;

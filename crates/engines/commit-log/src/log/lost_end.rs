@@ -5,13 +5,13 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset, TopicPartition};
 
 use super::loader::Loader;
-use super::replacement_marker::ReplacementMarker;
 use super::{Log, SyncKind};
+use crate::damage::{Damage, DamageKind, Flaw, Proof};
+use crate::dir_shared::checksums::Checksum;
 use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError, unless_disk_full};
-use crate::integrity::damage::{Damage, DamageKind, Flaw, Proof};
 use crate::listing::changes::Change;
-use crate::listing::checksums::Checksum;
+use crate::listing::replacement_marker::ReplacementMarker;
 use crate::producer_state::ProducerStates;
 use crate::segment::{Segment, Staleness};
 

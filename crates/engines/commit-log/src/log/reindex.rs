@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use super::Log;
-use super::index_builder::IndexBuilder;
 use super::replay::replay_batch;
 use super::snapshot_source::SnapshotSource;
+use crate::damage::DamageKind;
 use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, SparseIndex};
-use crate::integrity::damage::DamageKind;
+use crate::integrity::index_builder::IndexBuilder;
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::{CheckedScan, Origin};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
 
+use crate::damage::Damage;
 use crate::disk::{Disk, read_file};
 use crate::error::{IoContext, StorageError, is_unreadable};
 use crate::index::AbortedTxn;
-use crate::integrity::damage::Damage;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Expected, Inspection, Step};
 use crate::names::{self, offset_file};

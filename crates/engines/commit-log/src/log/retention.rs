@@ -11,8 +11,8 @@ use ottla_model::{Millis, Monotonic, Offset};
 
 use super::Log;
 use crate::config::Tiering;
+use crate::damage::DamageKind;
 use crate::error::{ReadError, StorageError};
-use crate::integrity::damage::DamageKind;
 use crate::listing::changes::Change;
 use crate::names;
 use crate::segment::{Segment, holder};

@@ -1,4 +1,4 @@
-//! What a start does with the segments of the journal's [stranded](crate::journal::stranded) batches.
+//! What a start does with the segments of the journal's [stranded](crate::log_dir::journal_replay::stranded) batches.
 //!
 //! An only replica serves them after the loss, or after an operator has restored the file. Any other replica fetches
 //! its log from there again.
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use ottla_model::Offset;
 
 use super::loader::Loader;
+use crate::damage::Proof;
 use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError};
-use crate::integrity::damage::Proof;
 use crate::listing::format::ListedLog;
 use crate::names::{self, offset_file};
 use crate::scan::Walk;

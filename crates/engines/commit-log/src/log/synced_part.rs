@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ottla_model::Offset;
 
-use super::index_builder::IndexBuilder;
 use super::loader::Loader;
 use super::replay::{Replayed, replay_batch};
+use crate::damage::{DamageKind, Flaw};
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::AbortedTxn;
-use crate::integrity::damage::{DamageKind, Flaw};
+use crate::integrity::index_builder::IndexBuilder;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Inspection, Step};
 use crate::segment::Segment;

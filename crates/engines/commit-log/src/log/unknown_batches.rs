@@ -7,8 +7,8 @@ use ottla_model::Offset;
 use ottla_record::BatchHeader;
 
 use super::Log;
+use crate::damage::{Damage, RepairState};
 use crate::error::AppendError;
-use crate::integrity::damage::{Damage, RepairState};
 use crate::segment::Staleness;
 
 impl Log {

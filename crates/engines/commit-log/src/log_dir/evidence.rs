@@ -21,15 +21,15 @@ use crate::checkpoint::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
 };
+use crate::damage::DamageKind;
 use crate::dir_shared::DirShared;
+use crate::dir_shared::checksums::Checksum;
 use crate::disk::DirEntry;
 use crate::error::{StorageError, unless_disk_full};
-use crate::integrity::damage::DamageKind;
-use crate::journal::replay::{OnDamage, ReplayOutcome};
-use crate::listing::checksums::Checksum;
 use crate::listing::format::ListedLog;
 use crate::log::LoadOptions;
 use crate::log::loader::Trust;
+use crate::log_dir::journal_replay::{OnDamage, ReplayOutcome};
 use crate::segment::remove_if_there;
 
 /// What the files at the top of a log directory say about its logs.

@@ -9,11 +9,11 @@ use ottla_record::HEADER_BYTES;
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 
 use super::output::Output;
+use crate::damage::known_gaps::empty_batch;
+use crate::damage::{Damage, Flaw};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext, StorageError};
-use crate::integrity::damage::{Damage, Flaw};
 use crate::integrity::inspection::window::{PAGE_BYTES, Reads, Window};
-use crate::integrity::known_gaps::empty_batch;
 use crate::names::{self, offset_file};
 use crate::producer_state::{OpenTransactions, ProducerState};
 use crate::scan::{BatchAt, parse_any, stamp};

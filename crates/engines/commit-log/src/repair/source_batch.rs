@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_model::Offset;
 use ottla_record::BatchHeader;
 
-use crate::integrity::known_gaps::{covers_loss, lacks_records};
+use crate::damage::known_gaps::{covers_loss, lacks_records};
 use crate::scan::{BatchAt, parse_any};
 
 /// A batch with the right checksum.

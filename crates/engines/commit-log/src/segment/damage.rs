@@ -7,8 +7,8 @@ use ottla_model::{Millis, Offset};
 use parking_lot::Mutex;
 
 use super::{Boundary, Segment};
+use crate::damage::{Damage, DamageKind, Flaw, RepairState};
 use crate::error::StorageError;
-use crate::integrity::damage::{Damage, DamageKind, Flaw, RepairState};
 
 /// How many separate verified ranges of a segment are remembered.
 const VERIFIED_RANGES_MAX: usize = 64;

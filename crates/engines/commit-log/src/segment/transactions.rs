@@ -9,8 +9,8 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Segment;
+use crate::damage::{DamageKind, RepairState};
 use crate::error::{StorageError, is_missing_or_unreadable};
-use crate::integrity::damage::{DamageKind, RepairState};
 
 /// The state of a transaction index, apart from its own mark of damage.
 #[derive(Debug, Default)]

@@ -9,14 +9,14 @@ use ottla_model::{LeaderEpoch, Monotonic, Offset, Uuid};
 use parking_lot::Mutex;
 
 use super::{LogStatus, Outdated};
+use crate::damage::exclusion::RewriteExclusion;
+use crate::damage::known_gaps::KnownGaps;
+use crate::damage::{Damage, RepairState, RepairStatus};
 use crate::error::StorageError;
-use crate::integrity::damage::{Damage, RepairState, RepairStatus};
-use crate::integrity::known_gaps::KnownGaps;
 use crate::listing::changes::Markers;
 use crate::listing::format::ScrubState;
-use crate::log::replacement_marker::ReplacementMarker;
+use crate::listing::replacement_marker::ReplacementMarker;
 use crate::names::METADATA_TOPIC;
-use crate::repair::exclusion::RewriteExclusion;
 use crate::segment::holder;
 
 /// With a lower `log.fetch.verify.age.ms` every read verifies, because ages are updated about once a second.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset};
 
 use super::LogView;
+use crate::damage::known_gaps::empty_batch;
 use crate::error::StorageError;
-use crate::integrity::known_gaps::empty_batch;
 use crate::segment::holder;
 
 impl LogView {

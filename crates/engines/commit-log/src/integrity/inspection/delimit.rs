@@ -10,9 +10,9 @@ use ottla_record::BatchHeader;
 
 use super::window::PAGE_BYTES;
 use super::{Inspection, PLAUSIBLE_BYTES};
+use crate::damage::{Damage, Flaw};
 use crate::error::StorageError;
 use crate::index::OffsetEntry;
-use crate::integrity::damage::{Damage, Flaw};
 use crate::scan::{BatchAt, parse_any};
 use crate::segment::Boundary;
 

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
+use crate::damage::Flaw;
 use crate::disk::{DIRECT_ALIGNMENT, DiskFile};
 use crate::error::{IoContext, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
-use crate::integrity::damage::Flaw;
 
 /// The most bytes of one read.
 const READ_BYTES_MAX: usize = 1 << 20;

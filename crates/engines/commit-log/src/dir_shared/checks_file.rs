@@ -7,10 +7,10 @@ use ottla_model::{BrokerEpoch, Offset, TopicPartition};
 use ottla_record::crc::crc32c;
 
 use crate::checkpoint::{self, CLEAN_SHUTDOWN, OffsetCheckpoint};
+use crate::damage::DamageKind;
 use crate::dir_shared::{DirShared, Listing};
 use crate::disk::{temporary_path, write_file_atomically};
 use crate::error::{IoContext, StorageError, unless_disk_full};
-use crate::integrity::damage::DamageKind;
 use crate::listing::changes::Change;
 use crate::listing::format::{ChecksFile, ListedDamage, ListedLog, ListedSegment};
 use crate::names::CHECKS;

@@ -5,10 +5,10 @@ use std::path::Path;
 use ottla_model::{Offset, TopicPartition, Uuid};
 
 use crate::checkpoint::{self, OffsetCheckpoint};
+use crate::damage::{DamageKind, Findings};
 use crate::dir_shared::{Run, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
-use crate::integrity::damage::{DamageKind, Findings};
 use crate::listing::format::{ChecksFile, ListedLog};
 use crate::log_dir::{Disposition, LogDir};
 use crate::names::{self, offset_file};

@@ -6,6 +6,9 @@
 //! One damaged commit does not stop it, because a `void` is in two. It leaves a hole in its segments, and
 //! a marker from which their recovery learns what they have lost.
 
+mod destination;
+pub(crate) mod stranded;
+
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,15 +17,15 @@ use ottla_model::{Offset, TopicPartition, Uuid};
 use ottla_record::BatchHeader;
 use tracing::warn;
 
-use super::destination::{Destination, StrandedRun};
-use super::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
-use super::segment_sync::sync_segments;
-use super::{JournalConfig, SegmentKey, mark, stranded};
+use self::destination::{Destination, StrandedRun};
 use crate::claim;
+use crate::damage::DamageKind;
 use crate::dir_shared::DirShared;
 use crate::disk::{DirEntry, Disk, read_file};
 use crate::error::{IoContext, StorageError, unless_disk_full};
-use crate::integrity::damage::DamageKind;
+use crate::journal::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
+use crate::journal::segment_sync::sync_segments;
+use crate::journal::{JournalConfig, SegmentKey, mark};
 use crate::listing::changes::Change;
 use crate::names::{self, METADATA_TOPIC};
 use crate::segment::remove_if_there;

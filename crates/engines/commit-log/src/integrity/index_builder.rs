@@ -2,8 +2,8 @@
 
 use ottla_model::{Millis, Offset};
 
+use crate::damage::Damage;
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::integrity::damage::Damage;
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 

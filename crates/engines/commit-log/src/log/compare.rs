@@ -9,15 +9,15 @@ use std::sync::atomic::Ordering;
 use ottla_model::Offset;
 
 use crate::checkpoint::LOG_START_CHECKPOINT;
+use crate::damage::{DamageKind, Proof};
+use crate::dir_shared::checksums::Checksum;
 use crate::disk::{DirEntry, read_file, write_file_atomically};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
 use crate::index::{AbortedTxn, Digest};
-use crate::integrity::damage::{DamageKind, Proof};
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Inspection, Step};
 use crate::integrity::reporting_scan::Origin;
 use crate::listing::changes::Change;
-use crate::listing::checksums::Checksum;
 use crate::listing::comparison::Comparison;
 use crate::listing::format::{ListedLog, ListedSegment};
 use crate::log::Log;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use ottla_model::Offset;
 use ottla_record::BatchHeader;
 
+use crate::damage::DamageKind;
 use crate::error::{IoContext, StorageError, is_out_of_space};
 use crate::file_cache::FileHandle;
-use crate::integrity::damage::DamageKind;
 use crate::listing::changes::Change;
 use crate::names;
 use crate::reserve::{Priority, Reserve};

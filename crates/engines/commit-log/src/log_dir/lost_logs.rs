@@ -12,12 +12,12 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset, TopicPartition, Uuid};
 
 use crate::checkpoint::{self, OffsetCheckpoint, REPLICATION_CHECKPOINT};
+use crate::damage::Proof;
 use crate::disk::write_file_atomically;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError};
-use crate::integrity::damage::Proof;
 use crate::listing::format::{ListedDamage, ListedLog, ListedSegment, ScrubState};
-use crate::log::replacement_marker::ReplacementMarker;
+use crate::listing::replacement_marker::ReplacementMarker;
 use crate::log_dir::LogDir;
 use crate::names::{self, PartitionDir};
 use crate::segment::{Segment, Staleness};

@@ -1,5 +1,8 @@
 //! Damaged ranges of a log, the state of their repair, and the count of all findings.
 
+pub(crate) mod exclusion;
+pub(crate) mod known_gaps;
+
 use std::fmt::{self, Debug, Display};
 use std::ops::Range;
 use std::path::Path;
