@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 
 pub use self::status::{NodeState, NodeStatus};
 use crate::api::RequestHook;
-use crate::broker::schemas::SchemaValidator;
+use crate::broker::context::schemas::SchemaValidator;
 use crate::services::Service;
 
 /// The external dependencies of a node. The default uses the real disk and network.

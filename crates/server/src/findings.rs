@@ -1,7 +1,7 @@
 //! The conditions of this node that concern no topic or group. `cluster health`, the chart's roll and the readiness
 //! probes all act on this one list.
 
-use crate::broker::notices::Subject;
+use crate::broker::context::notices::Subject;
 use crate::controller::QuorumStatus;
 use crate::quorum::moved_voter;
 use crate::roles::Node;

@@ -15,9 +15,10 @@ pub use crate::api::throttle_time::{FIELD, body_offset, field_index, in_memory, 
 pub use crate::authorizer::commit_budget::CommitBudget;
 pub use crate::authorizer::denial_budget::{DENIALS_MAX, DenialBudget, PRINCIPAL_DENIALS_MAX, WINDOW};
 pub use crate::authorizer::{AclPublisher, Authorizer};
-pub use crate::broker::auto_topics::{ERRORS_MAX, RecentErrors, automatic_topic};
-pub use crate::broker::coordinator_runtime::load::replay_log;
-pub use crate::broker::departures::Departures;
+pub use crate::broker::context::auto_topics::{ERRORS_MAX, RecentErrors, automatic_topic};
+pub use crate::broker::context::departures::Departures;
+pub use crate::broker::context::session::Session;
+pub use crate::broker::coordinators::coordinator_runtime::load::replay_log;
 pub use crate::broker::fetch_session::session::{CONSUMER_RECHECK, Report, Reread};
 pub use crate::broker::fetch_session::{
     FetchSessions, IDLE_BEFORE_EVICTION, IDLE_BEFORE_UNSUBSCRIBING, PARTITION_BYTES, SessionFetch, SessionIds,
@@ -36,7 +37,6 @@ pub use crate::broker::remote_replication::probe::Backoff;
 pub use crate::broker::replication::fetcher_count::FetcherCount;
 pub use crate::broker::replication::isr_changes::State;
 pub use crate::broker::replication::quota::{GRAIN_MS, Meter, SAMPLES_MAX};
-pub use crate::broker::session::Session;
 pub use crate::broker::share_leader::batch_cache::{BatchCache, CachedBatches, Decoded};
 pub use crate::broker::share_leader::schedule::Effort;
 pub use crate::broker::share_leader::span_budget::{SPANS_MIN, SpanBudget};

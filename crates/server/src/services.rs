@@ -21,7 +21,7 @@ use tracing::{info, warn};
 pub(crate) use self::access::as_opened;
 pub use self::access::{ClientAccess, ListenerChoice, Logins, NodeAccess, advertised_host};
 pub use self::cluster::ClusterWatch;
-use crate::broker::notices::{Notices, Subject};
+use crate::broker::context::notices::{Notices, Subject};
 use crate::config::ServerConfig;
 use crate::http::{NodeHttp, ServicePorts};
 use crate::security::Security;

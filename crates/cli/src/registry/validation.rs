@@ -6,7 +6,7 @@ use ottla_record::{Batch, Codec, Headers, ProduceRules, ValidBatch};
 use ottla_schemas::limits::budget_for;
 use ottla_schemas::validation::{Checker, Effort, Rejection, Rule, Strategy};
 use ottla_schemas::{Budget, Part};
-use ottla_server::broker::schemas::{Allowance, Attempt, CatchUp, NotValid, SchemaValidator};
+use ottla_server::broker::context::schemas::{Allowance, Attempt, CatchUp, NotValid, SchemaValidator};
 
 use super::node::NodeRegistry;
 

@@ -8,8 +8,8 @@ use ottla_http::Party;
 use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
-use crate::broker::auto_topics::Requester;
-use crate::broker::departures::is_librdkafka;
+use crate::broker::context::auto_topics::Requester;
+use crate::broker::context::departures::is_librdkafka;
 use crate::counters::ConnectionMeter;
 use crate::quotas::Client;
 

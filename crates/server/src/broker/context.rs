@@ -1,5 +1,14 @@
 //! The identity, configuration and cluster view that every part of the broker needs.
 
+pub(crate) mod auto_topics;
+pub(crate) mod departures;
+pub(crate) mod internal_topics;
+pub mod lost_leaders;
+pub mod notices;
+pub mod schemas;
+pub(crate) mod session;
+pub mod ticks;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +21,10 @@ use ottla_protocol::Str;
 use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Threads;
 
-use super::departures::Departures;
-use super::lost_leaders::LostLeaders;
-use super::notices::Notices;
-use super::ticks::Ticks;
+use self::departures::Departures;
+use self::lost_leaders::LostLeaders;
+use self::notices::Notices;
+use self::ticks::Ticks;
 use crate::authorizer::Authorizer;
 use crate::authorizer::commit_budget::CommitBudget;
 use crate::config::ServerConfig;

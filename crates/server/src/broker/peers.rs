@@ -4,6 +4,7 @@
 //! belong to the caller. The generic functions here only convert types, because they are compiled for every API.
 
 pub(crate) mod batches;
+pub mod callers;
 mod connections;
 
 use std::sync::Arc;

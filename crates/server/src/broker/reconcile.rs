@@ -23,7 +23,7 @@ use ottla_replication::Registration;
 use tracing::{error, info, warn};
 
 use super::context::BrokerContext;
-use super::internal_topics;
+use super::context::internal_topics;
 use super::leadership::{LeadershipListeners, ReplicaRole};
 use super::log_dirs::{self, BrokerDir, LogDirMoves, LogDirs, LogReplacer};
 use super::partition::{

@@ -37,10 +37,10 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use super::context::BrokerContext;
+use super::coordinators::share_state::ShareState;
 use super::leadership::{LeadershipListener, ReplicaRole};
 use super::mirror::Mirrors;
 use super::partition::{PartitionHandle, Partitions};
-use super::share_state::ShareState;
 use batch_cache::BatchCache;
 use dead_letters::DeadLetterWriter;
 pub use dead_letters::{DEAD_LETTERS_REFUSED, flaw_of_dead_letter_topic, takes_dead_letters};

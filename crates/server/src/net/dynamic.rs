@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 
 use super::listeners::{ClosedPort, Network, OpenPort};
 use crate::broker::context::BrokerContext;
-use crate::broker::notices::Subject::{AddedListener, ListenerAtStart};
+use crate::broker::context::notices::Subject::{AddedListener, ListenerAtStart};
 use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::security::Security;

@@ -16,10 +16,10 @@ use tokio::time::{Instant, timeout};
 use super::StopSignal;
 use super::access::NodeAccess;
 use crate::broker::Broker;
-use crate::broker::callers::CallerProofs;
 use crate::broker::context::BrokerContext;
+use crate::broker::context::session::Session;
 use crate::broker::mirror::Mirrors;
-use crate::broker::session::Session;
+use crate::broker::peers::callers::CallerProofs;
 
 /// The interval at which the designated broker checks its session, whose end is not in its metadata.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);

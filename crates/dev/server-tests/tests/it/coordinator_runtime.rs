@@ -17,7 +17,7 @@ use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::threads::Threads;
 use ottla_server::broker::context::BrokerContext;
-use ottla_server::broker::coordinator_runtime::{
+use ottla_server::broker::coordinators::coordinator_runtime::{
     CoordinatorRuntime, OutboundResponse, OutboundSender, RuntimeConfig,
 };
 use ottla_server::broker::leadership::LeadershipListener;

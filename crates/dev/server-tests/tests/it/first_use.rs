@@ -16,7 +16,7 @@ async fn describe(node: &TestNode, allow_auto_topic_creation: bool) -> MetadataR
 
 #[tokio::test]
 async fn request_that_creates_a_topic_describes_it_and_is_named_in_the_log() {
-    let log = AuditLog::with_filter("ottla_server::broker::auto_topics=info");
+    let log = AuditLog::with_filter("ottla_server::broker::context::auto_topics=info");
     let node = TestNode::start("num.partitions=2\n").await;
     assert_eq!(describe(&node, false).await.error_code, ErrorCode::UnknownTopicOrPartition.code());
     let mut created = describe(&node, true).await;

@@ -9,7 +9,7 @@ use ottla_protocol::api::describe_producers::{DescribeProducersRequest, TopicReq
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::write_txn_markers::{WritableTxnMarker, WriteTxnMarkersRequest};
 use ottla_record::control::TransactionResult::{Abort, Commit};
-use ottla_server::broker::markers;
+use ottla_server::broker::coordinators::markers;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 

@@ -16,8 +16,8 @@ use ottla_protocol::api::broker_registration::{
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use crate::broker::context::session::Session;
 use crate::broker::log_dirs::LogDirs;
-use crate::broker::session::Session;
 use crate::config::{Endpoint, ServerConfig};
 use crate::controller::{ControllerClient, ControllerError};
 use crate::metadata::MetadataHandle;
@@ -354,7 +354,7 @@ impl BrokerLifecycle {
     }
 
     /// Delays the heartbeat that fences this broker after its handover, if librdkafka has it as a cached coordinator.
-    /// Meanwhile that gets NOT_COORDINATOR; see [`crate::broker::departures`].
+    /// Meanwhile that gets NOT_COORDINATOR; see [`crate::broker::context::departures`].
     async fn linger(&self) {
         let has_successor = || {
             let is_successor = |it: &Arc<BrokerRegistration>| {

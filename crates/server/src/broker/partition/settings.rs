@@ -14,7 +14,7 @@ use ottla_record::{Codec, Compression, TimestampType};
 use ottla_tier::METADATA_TOPIC;
 
 use super::append::Durability;
-use crate::broker::internal_topics::is_internal;
+use crate::broker::context::internal_topics::is_internal;
 
 /// The resolved topic configs that a partition uses.
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use ottla_record::{Batch, Record};
 use ottla_replication::repair::outcome::{self, Step, Transition};
 
 use super::Repairs;
-use crate::broker::internal_topics::TRANSACTION_STATE;
+use crate::broker::context::internal_topics::TRANSACTION_STATE;
 use crate::broker::producer::Destination;
 
 const READ_BYTES: i32 = 1 << 20;

@@ -29,7 +29,7 @@ use tracing::warn;
 
 use super::group::Group;
 use crate::broker::context::BrokerContext;
-use crate::broker::notices::Subject;
+use crate::broker::context::notices::Subject;
 use crate::broker::partition::{PartitionHandle, Partitions, ReadBudget};
 use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;

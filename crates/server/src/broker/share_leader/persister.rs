@@ -19,8 +19,8 @@ use tracing::debug;
 
 use super::group::PartitionKey;
 use crate::broker::context::BrokerContext;
+use crate::broker::coordinators::share_state::ShareState;
 use crate::broker::peers::{BatchedCall, CallKey, Dispatch, PeerClient, Replies, RequestOutcome};
-use crate::broker::share_state::ShareState;
 
 /// The time after which a call is not retried any more. An acknowledgement may wait for two calls, and must get its
 /// response before the client's request times out.

@@ -26,8 +26,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::queries::{Fetched, Leader, in_epoch};
-use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
+use crate::broker::context::auto_topics::AutoTopics;
 use crate::broker::partition::{Partitions, ReadBudget};
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::Destination;

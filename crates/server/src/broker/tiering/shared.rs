@@ -23,8 +23,8 @@ use tokio::time::{sleep, timeout};
 
 use super::metadata_topic::{MetadataError, MetadataTopic};
 use super::ownership::{Doubt, Ownership};
-use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
+use crate::broker::context::auto_topics::AutoTopics;
 use crate::broker::partition::{PartitionHandle, Partitions};
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::checked;

@@ -12,7 +12,8 @@ use ottla_protocol::api::find_coordinator::{Coordinator, FindCoordinatorRequest,
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
-use crate::broker::{Broker, internal_topics};
+use crate::broker::Broker;
+use crate::broker::context::internal_topics;
 
 /// The first version with several keys per request.
 const KEYS_VERSION: i16 = 4;

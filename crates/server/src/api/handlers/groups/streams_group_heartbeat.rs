@@ -19,7 +19,8 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
 use crate::api::handlers::topics::create_topics::create_for_client;
 use crate::api::mistakes::{self, Object};
-use crate::broker::{Broker, internal_topics};
+use crate::broker::Broker;
+use crate::broker::context::internal_topics;
 
 /// The number of heartbeat intervals for which a failed creation is reported and not repeated.
 const BACKOFF_HEARTBEATS: i64 = 2;

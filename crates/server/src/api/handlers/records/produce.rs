@@ -29,12 +29,12 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::repeats;
 use crate::api::limits;
 use crate::broker::Broker;
+use crate::broker::context::schemas::{Allowance, Attempt, NotValid};
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
 use crate::broker::peers::DEAD_LETTERS;
-use crate::broker::schemas::{Allowance, Attempt, NotValid};
 use crate::broker::share_leader::DEAD_LETTERS_REFUSED;
 use crate::broker::share_leader::takes_dead_letters;
 use crate::roles::Capacity;

@@ -21,7 +21,7 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::log_offsets::high_watermarks;
 use crate::api::handlers::shared::{groups, repeats};
 use crate::broker::Broker;
-use crate::broker::share_groups::Summary;
+use crate::broker::coordinators::share_groups::Summary;
 
 /// The first version with the lag.
 const LAG_VERSION: i16 = 1;

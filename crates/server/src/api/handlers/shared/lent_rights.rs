@@ -13,7 +13,7 @@ use ottla_protocol::Str;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::broker::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::context::internal_topics::SHARE_GROUP_STATE;
 use crate::broker::share_leader::flaw_of_dead_letter_topic;
 
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";

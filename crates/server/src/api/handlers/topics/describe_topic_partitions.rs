@@ -15,7 +15,8 @@ use ottla_protocol::api::describe_topic_partitions::{
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
-use crate::broker::{Broker, internal_topics};
+use crate::broker::Broker;
+use crate::broker::context::internal_topics;
 
 pub async fn handle(
     broker: &Arc<Broker>,

@@ -21,8 +21,9 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
 use crate::api::listener::ListenerContext;
 use crate::api::mistakes;
-use crate::broker::auto_topics::Creation;
-use crate::broker::{Broker, internal_topics};
+use crate::broker::Broker;
+use crate::broker::context::auto_topics::Creation;
+use crate::broker::context::internal_topics;
 
 /// The last version that omits replicas on unavailable brokers.
 const LIVE_REPLICAS_ONLY_VERSION: i16 = 0;

@@ -14,9 +14,9 @@ use ottla_protocol::api::metadata::MetadataResponse;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::long_poll::LongPoll;
-use crate::broker::auto_topics::Creation;
 use crate::broker::context::BrokerContext;
-use crate::broker::lost_leaders::RECENT;
+use crate::broker::context::auto_topics::Creation;
+use crate::broker::context::lost_leaders::RECENT;
 use crate::roles::Node;
 
 /// The time between two checks whether a lost leader has been fenced, or has been reached again.

@@ -12,7 +12,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::transactions;
 use crate::broker::Broker;
-use crate::broker::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::context::internal_topics::CONSUMER_OFFSETS;
 
 /// The first version with PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;

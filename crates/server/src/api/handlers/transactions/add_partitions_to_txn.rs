@@ -17,7 +17,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::{groups, transactions};
 use crate::broker::Broker;
-use crate::broker::transactions::results;
+use crate::broker::coordinators::transactions::results;
 
 /// The first version with PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;

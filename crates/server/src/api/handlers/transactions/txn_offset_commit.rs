@@ -26,7 +26,7 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::groups::offset_commit::{self, TopicsBy};
 use crate::api::handlers::shared::groups;
 use crate::broker::Broker;
-use crate::broker::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::context::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::partition::{TransactionalRequest, VerificationMode};
 
 /// The first version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.

@@ -14,7 +14,8 @@ use ottla_protocol::api::write_txn_markers::{
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::repeats;
-use crate::broker::{Broker, markers};
+use crate::broker::Broker;
+use crate::broker::coordinators::markers;
 
 pub async fn handle(
     broker: &Arc<Broker>,

@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::error::BackupError;
 use super::series::{replace, versions};
-use crate::broker::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::context::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::partition::{PartitionHandle, TopicRef};
 use crate::broker::tiering::shared::Shared;
 

@@ -24,7 +24,7 @@ use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use ottla_record::Compression;
 use ottla_record::validate::ProduceRules;
 use ottla_replication::Registration;
-use ottla_server::broker::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
+use ottla_server::broker::coordinators::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
 use ottla_server::broker::leadership::{LeadershipListener, ReplicaRole};
 use ottla_server::broker::partition::{DirSync, Partition, PartitionHandle, Shard};
 use ottla_server::internals::replay_log;

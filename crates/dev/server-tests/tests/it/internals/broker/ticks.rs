@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use ottla_metadata::configs::Layers;
-use ottla_server::broker::ticks::Ticks;
+use ottla_server::broker::context::ticks::Ticks;
 use tokio::time::Instant;
 
 #[tokio::test(start_paused = true)]

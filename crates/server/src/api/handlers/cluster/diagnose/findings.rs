@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::access::Access;
 use crate::broker::Broker;
-use crate::broker::notices::Subject;
+use crate::broker::context::notices::Subject;
 use crate::broker::partition::PartitionHandle;
 use crate::findings::{Finding, Severity, of_node};
 use crate::roles::Node;

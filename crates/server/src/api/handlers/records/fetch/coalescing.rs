@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use super::passes::Found;
 use crate::api::context::RequestContext;
 use crate::api::long_poll::Wait;
+use crate::broker::context::ticks::Ticks;
 use crate::broker::fetch_session::SessionFetch;
-use crate::broker::ticks::Ticks;
 
 /// A consumer whose response has this many bytes is catching up, or gains nothing from a larger one.
 const LARGE_RESPONSE_BYTES: usize = 64 << 10;

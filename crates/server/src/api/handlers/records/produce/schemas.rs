@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
+use crate::broker::context::schemas::{Attempt, NotValid};
 use crate::broker::peers::DEAD_LETTERS;
-use crate::broker::schemas::{Attempt, NotValid};
 
 /// The longest wait for the registry's topic. The connection is blocked meanwhile.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -30,11 +30,11 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::BrokerContext;
-use super::internal_topics::TRANSACTION_STATE;
-use super::partition::{Verification, VerificationSink};
-use super::peers::{BatchedCall, CallKey, Dispatch, PeerClient, Replies, RequestOutcome};
 use super::transactions::Transactions;
+use crate::broker::context::BrokerContext;
+use crate::broker::context::internal_topics::TRANSACTION_STATE;
+use crate::broker::partition::{Verification, VerificationSink};
+use crate::broker::peers::{BatchedCall, CallKey, Dispatch, PeerClient, Replies, RequestOutcome};
 
 /// The maximum number of pending verifications. Further ones fail with an error that clients retry.
 const PENDING_MAX: usize = 100_000;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use ottla_coordinator::group::{ConsumerConfig, CoordinatorConfig, GroupCoordinator, GroupMemory};
 use ottla_record::{Codec, Compression};
 
-use super::context::BrokerContext;
 use super::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
-use super::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::context::BrokerContext;
+use crate::broker::context::internal_topics::CONSUMER_OFFSETS;
 
 /// The group coordinators of this broker.
 pub type GroupCoordinators = CoordinatorRuntime<GroupCoordinator>;

@@ -28,9 +28,9 @@ use ottla_protocol::api::write_share_group_state::{
 };
 use ottla_record::{Codec, Compression};
 
-use super::context::{BrokerContext, SharedImage};
 use super::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
-use super::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::context::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::context::{BrokerContext, SharedImage};
 
 /// The share coordinators of this broker.
 ///

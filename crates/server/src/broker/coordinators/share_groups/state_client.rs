@@ -17,11 +17,11 @@ use ottla_protocol::api::read_share_group_state_summary::{
 use ottla_rpc::RpcNetwork;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
-use crate::broker::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::context::auto_topics::AutoTopics;
+use crate::broker::context::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::coordinators::share_state::ShareState;
 use crate::broker::peers::PeerClient;
-use crate::broker::share_state::ShareState;
 
 /// The time for a call with all its retries. It is well below the default `group.share.initialize.retry.interval.ms`,
 /// after which the group coordinator may begin another change.

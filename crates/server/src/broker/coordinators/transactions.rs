@@ -26,12 +26,12 @@ use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
 
 use self::sender::TransactionSender;
-use super::context::{BrokerContext, SharedImage};
 use super::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
 use super::groups::GroupCoordinators;
-use super::internal_topics::{self, TRANSACTION_STATE};
-use super::partition;
 use super::producer_ids::ProducerIds;
+use crate::broker::context::internal_topics::{self, TRANSACTION_STATE};
+use crate::broker::context::{BrokerContext, SharedImage};
+use crate::broker::partition;
 
 /// The transaction coordinators of this broker.
 pub struct Transactions {

@@ -12,8 +12,8 @@ use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_rpc::RpcNetwork;
 
-use super::context::BrokerContext;
-use super::peers::PeerClient;
+use super::PeerClient;
+use crate::broker::context::BrokerContext;
 
 /// Creates and verifies the proofs of callers' addresses.
 pub struct CallerProofs {
@@ -24,7 +24,7 @@ pub struct CallerProofs {
 }
 
 impl CallerProofs {
-    pub(super) fn new(context: Arc<BrokerContext>, network: Arc<RpcNetwork>) -> Arc<Self> {
+    pub(crate) fn new(context: Arc<BrokerContext>, network: Arc<RpcNetwork>) -> Arc<Self> {
         let peers = PeerClient::for_purpose(&context, network, "caller-addresses");
         Arc::new(Self { context, peers, key: OnceLock::new() })
     }

@@ -21,8 +21,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::coordinator_runtime::MarkerTarget;
 use super::groups::GroupCoordinators;
-use super::internal_topics::CONSUMER_OFFSETS;
-use super::partition::{Acks, AppendOutcome, Completion, Partitions, ShardSet};
+use crate::broker::context::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::partition::{Acks, AppendOutcome, Completion, Partitions, ShardSet};
 
 /// The first `transaction.version` in which each transaction has its own producer epoch, which the marker ends.
 const EPOCH_PER_TRANSACTION: i8 = 2;

@@ -14,12 +14,12 @@ use ottla_protocol::api::write_txn_markers::{
 use ottla_rpc::RpcNetwork;
 
 use crate::broker::context::BrokerContext;
-use crate::broker::coordinator_runtime::{OutboundResponse, OutboundSender};
-use crate::broker::groups::GroupCoordinators;
-use crate::broker::markers;
+use crate::broker::coordinators::coordinator_runtime::{OutboundResponse, OutboundSender};
+use crate::broker::coordinators::groups::GroupCoordinators;
+use crate::broker::coordinators::markers;
+use crate::broker::coordinators::producer_ids::ProducerIds;
 use crate::broker::partition::Partitions;
 use crate::broker::peers::{BatchedCall, CallKey, Dispatch, PeerClient, Replies, RequestOutcome};
-use crate::broker::producer_ids::ProducerIds;
 
 /// The [`OutboundSender`] that all transaction coordinators of a broker share.
 pub struct TransactionSender {

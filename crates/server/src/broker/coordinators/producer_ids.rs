@@ -6,7 +6,7 @@ use ottla_model::{ErrorCode, ProducerId};
 use ottla_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;
 use tokio::sync::Mutex;
 
-use super::context::BrokerContext;
+use crate::broker::context::BrokerContext;
 
 /// The current block of producer ids. Each id is allocated once, under the lock. A caller that needs a new block holds
 /// the lock while it waits for the controller, so other callers wait too.
