@@ -6,33 +6,23 @@
 //! of this.
 //!
 //! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement. Three steps
-//! cannot be undone, and each verifies its reason: [`log_start`], [`release`] and [`deletion`]. The last two also need
-//! the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
+//! cannot be undone, and each verifies its reason: [`log_start`], `replica::release` and [`deletion`]. The last two
+//! also need the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
 
 mod backup;
-mod claim;
-mod conflict;
-mod continuation;
-mod copier;
 mod deletion;
-mod evidence;
 mod failures;
-mod leases;
 mod log_start;
 mod metadata_topic;
 mod missing;
 mod orphans;
 mod ownership;
 mod queries;
-mod rebuild;
 mod recovery;
-mod release;
 mod replica;
-mod restart;
 mod shared;
 mod snapshot;
-mod store_watch;
-mod takeover;
+mod store;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -55,18 +45,21 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::backup::Backup;
 pub use self::backup::{BackupStatus, Part as BackupPart};
-pub use self::claim::Survey;
-pub use self::conflict::Side;
-use self::leases::SharedLeases;
 pub use self::missing::Listing;
 use self::orphans::Orphans;
 use self::ownership::Doubt;
-pub use self::rebuild::Rebuild;
+pub use self::recovery::conflict::Side;
+pub use self::recovery::rebuild::Rebuild;
+use self::recovery::{conflict, rebuild};
 pub use self::replica::TierStatus;
 use self::replica::TieredReplica;
-pub use self::restart::{Restart, RestartFrom};
+use self::replica::copier;
+pub use self::replica::restart::{Restart, RestartFrom};
 pub use self::shared::TierError;
 use self::shared::{Shared, partition_id};
+pub use self::store::claim::Survey;
+use self::store::leases::{self, SharedLeases};
+use self::store::{claim, store_watch};
 use super::context::BrokerContext;
 use super::context::auto_topics::AutoTopics;
 use super::leadership::{LeadershipListener, ReplicaRole};

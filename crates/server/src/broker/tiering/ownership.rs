@@ -1,9 +1,10 @@
 //! Whether the store that this broker has opened is its cluster's. [`Claims::owner`] decides that.
 //!
 //! Any bucket or directory may be writable: one with a mistyped prefix, or the mount point of a missing mount. Only the
-//! cluster's [`Marker`] proves the right one, and only the [leases](super::leases) that no copy of the cluster or of
-//! the store is in use too. Without that proof a broker copies nothing, deletes no object, applies no local retention
-//! and writes no backup. Each of those steps reads the marker and the lease itself, because a mount can vanish.
+//! cluster's [`Marker`] proves the right one, and only the [leases](super::store::leases) that no copy of the cluster
+//! or of the store is in use too. Without that proof a broker copies nothing, deletes no object, applies no local
+//! retention and writes no backup. Each of those steps reads the marker and the lease itself, because a mount can
+//! vanish.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -3,14 +3,19 @@
 //! A leader that has lost records, or has come back from an older copy, would otherwise reuse the offsets of tiered
 //! records. It [waits for this check](PartitionHandle::awaited_epoch). No leader copies before it has passed.
 
+pub(crate) mod conflict;
+mod continuation;
+mod evidence;
+pub(crate) mod rebuild;
+
 use ottla_metadata::configs::ownership::conflict_name;
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_tier::{LogState, Recovery, Relation, Source};
 use parking_lot::Mutex;
 use tracing::info;
 
-use super::continuation::Continuation;
-use super::evidence::{Findings, gather};
+use self::continuation::Continuation;
+use self::evidence::{Findings, gather};
 use super::missing::MissingSegments;
 use super::shared::{Shared, TierError};
 use crate::broker::partition::PartitionHandle;

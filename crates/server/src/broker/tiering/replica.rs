@@ -6,6 +6,10 @@
 //!
 //! Readers get no tier before the catalog has been read, so "unknown" is never taken for "nothing is tiered".
 
+pub(crate) mod copier;
+mod release;
+pub(crate) mod restart;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -21,14 +25,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use super::copier::Copier;
+use self::copier::Copier;
+use self::release::Release;
+use self::restart::Restarts;
 use super::deletion::{self, Reason, is_tier_disabled};
 use super::failures::{Failures, PAUSE};
 use super::log_start;
 use super::missing::{Listing, MissingSegments};
 use super::recovery::{self, Checks};
-use super::release::Release;
-use super::restart::Restarts;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::{Snapshot, limits};
 use crate::broker::partition::PartitionHandle;

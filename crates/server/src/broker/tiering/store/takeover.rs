@@ -11,7 +11,7 @@ use ottla_runtime::clock;
 use ottla_store::{Store, StoreError, StoreErrorKind};
 use ottla_timers::Timer;
 
-use super::shared::{Shared, TierError};
+use crate::broker::tiering::shared::{Shared, TierError};
 
 /// Returns the cluster that has taken the store over from this one.
 pub async fn successor(shared: &Shared) -> Result<Option<String>, StoreError> {

@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::failures::Failures;
-use super::queries::{Leader, in_epoch};
-use super::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::Destination;
+use crate::broker::tiering::failures::Failures;
+use crate::broker::tiering::queries::{Leader, in_epoch};
+use crate::broker::tiering::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 

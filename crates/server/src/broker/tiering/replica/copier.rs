@@ -13,9 +13,9 @@ use ottla_tier::{CopyLag, RemoteSegment, SegmentState};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::deletion::{self, Reason};
-use super::shared::{Shared, TierError, partition_id};
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::deletion::{self, Reason};
+use crate::broker::tiering::shared::{Shared, TierError, partition_id};
 
 /// How long a damaged segment is not read and sent again.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(300);

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::leases::SharedLeases;
-use super::ownership::Doubt;
-use super::shared::{Shared, TierError, partition_id};
 use super::takeover::{Takeover, successor};
+use crate::broker::tiering::ownership::Doubt;
+use crate::broker::tiering::shared::{Shared, TierError, partition_id};
 
 /// The most segments that are looked up in a store.
 const SAMPLES_MAX: usize = 32;

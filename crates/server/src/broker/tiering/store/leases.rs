@@ -16,10 +16,10 @@ use ottla_tier::{ObjectKeys, Owner, RemoteSegment, Rival, SegmentObject, Tenure}
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
-use super::deletion::is_topic_deleted;
-use super::failures::PAUSE;
-use super::ownership::{Doubt, LeaseFindings};
-use super::shared::{Shared, TierError};
+use crate::broker::tiering::deletion::is_topic_deleted;
+use crate::broker::tiering::failures::PAUSE;
+use crate::broker::tiering::ownership::{Doubt, LeaseFindings};
+use crate::broker::tiering::shared::{Shared, TierError};
 
 /// The renewals with later metadata that show a rival. A replaced process may have had one in flight.
 const ADVANCES_MIN: u32 = 2;

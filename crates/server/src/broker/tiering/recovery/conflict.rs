@@ -14,15 +14,15 @@ use ottla_tier::{Owner, Recovery, Relation, RemoteSegment, Source};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::claim;
 use super::continuation::Continuation;
 use super::evidence::{self, Findings};
-use super::failures::PAUSE;
-use super::leases::SharedLeases;
-use super::recovery::{end_conflict, record_conflict};
-use super::shared::{Shared, TierError};
-use super::snapshot::Snapshot;
+use super::{end_conflict, record_conflict};
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::failures::PAUSE;
+use crate::broker::tiering::shared::{Shared, TierError};
+use crate::broker::tiering::snapshot::Snapshot;
+use crate::broker::tiering::store::claim;
+use crate::broker::tiering::store::leases::SharedLeases;
 
 /// How long a lease may take to expire, and the followers to truncate their logs.
 const WAIT_MAX: Duration = Duration::from_secs(30);

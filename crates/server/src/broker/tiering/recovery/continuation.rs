@@ -10,9 +10,9 @@ use ottla_tier::{LocalLog, RebuildPlan, RemoteSegment, complete_epochs};
 use tracing::warn;
 
 use super::evidence;
-use super::shared::{Shared, TierError};
-use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::shared::{Shared, TierError};
+use crate::broker::tiering::snapshot::Snapshot;
 
 pub struct Continuation {
     epoch: LeaderEpoch,

@@ -19,9 +19,9 @@ use tracing::{info, warn};
 use super::conflict::{self, Conflict};
 use super::continuation::Continuation;
 use super::evidence;
-use super::shared::{Shared, TierError, partition_id};
-use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::shared::{Shared, TierError, partition_id};
+use crate::broker::tiering::snapshot::Snapshot;
 
 /// The most segments in a batch of records, each of which has about 150 bytes and its leader epochs.
 const SEGMENTS_PER_BATCH: usize = 256;

@@ -11,9 +11,9 @@ use ottla_tier::{ObjectKeys, SegmentObject};
 use parking_lot::Mutex;
 
 use super::copier::make_durable;
-use super::shared::{Shared, TierError};
-use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::shared::{Shared, TierError};
+use crate::broker::tiering::snapshot::Snapshot;
 
 /// The copies of a replica's local segments that it has found in its store since retention needs them.
 #[derive(Default)]

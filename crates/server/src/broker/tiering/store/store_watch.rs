@@ -10,12 +10,12 @@ use ottla_tier::Owner;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
-use super::backup::Backup;
 use super::claim::Claim;
-use super::failures::PAUSE;
 use super::leases::SharedLeases;
-use super::ownership::Doubt;
-use super::shared::Shared;
+use crate::broker::tiering::backup::Backup;
+use crate::broker::tiering::failures::PAUSE;
+use crate::broker::tiering::ownership::Doubt;
+use crate::broker::tiering::shared::Shared;
 
 /// The least time between a check and one that a failed call has asked for.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);

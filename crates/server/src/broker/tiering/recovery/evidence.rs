@@ -12,11 +12,11 @@ use ottla_tier::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::metadata_topic::MetadataError;
-use super::shared::{Shared, TierError, partition_id};
-use super::snapshot::Snapshot;
-use super::takeover;
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::metadata_topic::MetadataError;
+use crate::broker::tiering::shared::{Shared, TierError, partition_id};
+use crate::broker::tiering::snapshot::Snapshot;
+use crate::broker::tiering::store::takeover;
 
 /// How long a leader that holds its requests waits for the catalog, and then for the store.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
