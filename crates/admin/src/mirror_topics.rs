@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::{Admin, Client, Target};
-use ottla_metadata::mirrors;
-pub use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors;
+pub use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_mirroring::snapshot::TopicConfigs;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};

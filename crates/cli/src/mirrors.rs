@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_client::ClientConfig;
 use ottla_http::metrics::{Labels, Page};
-use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_metadata::configs::mirrors::MirrorConfigs;
 use ottla_metadata::{ConfigsImage, broker_key};
 use ottla_mirror::sync::{Node, Statuses};
 use ottla_server::services::{ClusterWatch, NodeAccess, Service};

@@ -10,7 +10,7 @@ use ottla_admin::{Error, Result};
 use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
 use ottla_client::{Admin, Target};
 use ottla_metadata::configs::AlterOperation;
-use ottla_metadata::mirrors::{self, MirrorState, NAME_BYTES_MAX};
+use ottla_metadata::configs::mirrors::{self, MirrorState, NAME_BYTES_MAX};
 use ottla_mirroring::patterns::TOPICS_INCLUDE;
 use ottla_mirroring::status::some_of;
 use ottla_mirroring::status::{

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::config::{refusal, setting};
 use ottla_client::{ClientConfig, ConfigError};
-use ottla_metadata::mirrors::{PATTERN_KEYS, is_public};
+use ottla_metadata::configs::mirrors::{PATTERN_KEYS, is_public};
 use ottla_mirroring::patterns::Selection;
 
 /// The key with the id of the source, which every connection is checked against.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_admin::Result;
 use ottla_admin::units::plural;
 use ottla_client::Admin;
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_mirroring::patterns::{self, Patterns};
 use ottla_mirroring::status::{Finding, Verification, some_of};
 use ottla_model::TopicPartition;

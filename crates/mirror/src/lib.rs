@@ -17,7 +17,7 @@ pub mod sync;
 mod view;
 
 pub use changes::{create, delete, pause, require_stopped, resume, set};
-pub use ottla_metadata::mirrors::MirrorState;
+pub use ottla_metadata::configs::mirrors::MirrorState;
 pub use ottla_mirroring::status::{self, some_of};
 pub use view::{Mirror, Partition, Topic};
 

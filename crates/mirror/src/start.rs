@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_admin::{Error, Result, selection};
 use ottla_client::Admin;
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorState};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
 use ottla_mirroring::status::some_of;
 use ottla_mirroring::status::{Finding, HELD, Items};

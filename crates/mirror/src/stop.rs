@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_admin::{Error, Result};
 use ottla_client::Admin;
-use ottla_metadata::mirrors::{MirrorState, SOURCE_TOPIC_ID};
+use ottla_metadata::configs::mirrors::{MirrorState, SOURCE_TOPIC_ID};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
 use ottla_mirroring::status::{END_PREFIX, Finding, HELD};
 use ottla_model::TopicPartition;

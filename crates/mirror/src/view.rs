@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use ottla_admin::mirror_topics::{call, everything};
 use ottla_admin::{Error, Result};
 use ottla_client::{Admin, Target};
-use ottla_metadata::mirrors::{MirrorState, PartitionSet};
+use ottla_metadata::configs::mirrors::{MirrorState, PartitionSet};
 use ottla_mirroring::configs::DELETING;
 use ottla_mirroring::patterns::{self, Patterns, Selection};
 use ottla_mirroring::status::{

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use ottla_backup::{GroupOffset, WithheldConfig};
 use ottla_commit_log::producer_state::{SnapshotEntry, decode_snapshot};
 use ottla_commit_log::{EpochEntry, LocalStart};
+use ottla_metadata::configs::mirrors;
 use ottla_metadata::configs::{self, UpdateMode, ownership};
 use ottla_metadata::{
-    ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, broker_key, mirrors, topic_key,
+    ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, broker_key, topic_key,
 };
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::records::metadata::{

@@ -1,7 +1,7 @@
 //! `ottla mirrors list` and `describe`. An unknown lag is `null`, and `-` in a table.
 
 use anyhow::Result;
-use ottla_metadata::mirrors::STATUS_PREFIX;
+use ottla_metadata::configs::mirrors::STATUS_PREFIX;
 use ottla_mirror::configs::{BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID};
 use ottla_mirror::{Mirror, MirrorState, Partition};
 use serde_json::{Map, Value};

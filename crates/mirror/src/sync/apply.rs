@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{self, AclBinding, Committed};
 use ottla_client::{Admin, Error, Target};
-use ottla_metadata::mirrors::{PATTERN_KEYS, UNKNOWN_CONFIGS, is_topic_config};
+use ottla_metadata::configs::mirrors::{PATTERN_KEYS, UNKNOWN_CONFIGS, is_topic_config};
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::snapshot::GroupOffset;
 use ottla_mirroring::status::{Finding, HELD};

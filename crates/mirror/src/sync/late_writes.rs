@@ -10,7 +10,7 @@ use ottla_admin::offsets::{self, Leaderless};
 use ottla_admin::selection::partitions_of;
 use ottla_admin::units::plural;
 use ottla_client::admin::OffsetSpec;
-use ottla_metadata::mirrors::{MirrorConfigs, MirrorState, STATE};
+use ottla_metadata::configs::mirrors::{MirrorConfigs, MirrorState, STATE};
 use ottla_mirroring::snapshot::Reading;
 use ottla_mirroring::status::{END_PREFIX, Items, LATE_WRITES};
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::ClientConfig;
-use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, ConfigsImage};
 use ottla_mirroring::status::{END_PREFIX, Finding, LATE_WRITES, SERVED, VERIFIED};
 use ottla_model::ConfigResourceType;

@@ -10,7 +10,7 @@ use ottla_client::Admin;
 use ottla_client::admin::AclFilter;
 use ottla_client::metadata::Metadata;
 use ottla_metadata::ConfigsImage;
-use ottla_metadata::mirrors::{MirrorState, STATE};
+use ottla_metadata::configs::mirrors::{MirrorState, STATE};
 use ottla_mirroring::snapshot::{Destination, Group, LocalTopic, Reading, Source, SourceTopic};
 use ottla_model::ErrorCode;
 use parking_lot::Mutex;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join3;
 use ottla_admin::utc::Timestamp;
 use ottla_client::{Admin, ClientConfig};
-use ottla_metadata::mirrors::{MirrorConfigs, STATE};
+use ottla_metadata::configs::mirrors::{MirrorConfigs, STATE};
 use ottla_mirroring::patterns::Patterns;
 use ottla_mirroring::snapshot::{Destination, Source};
 use ottla_mirroring::status::{

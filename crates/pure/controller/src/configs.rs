@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_metadata::configs::mirrors;
 use ottla_metadata::configs::{
     self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership, pauses,
 };
-use ottla_metadata::{ConfigResource, broker_key, mirrors, topic_policies};
+use ottla_metadata::{ConfigResource, broker_key, topic_policies};
 use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};

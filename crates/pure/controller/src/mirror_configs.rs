@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use ottla_metadata::ConfigResource;
 use ottla_metadata::configs::ConfigMap;
-use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet, TopicMirror};
+use ottla_metadata::configs::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet, TopicMirror};
 use ottla_model::{ConfigResourceType, ErrorCode, Uuid};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 

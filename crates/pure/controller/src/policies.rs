@@ -7,8 +7,8 @@ use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
 
 use ottla_metadata::configs::delivery::Timing;
+use ottla_metadata::configs::mirrors::{KEEPING, MirrorState, TopicMirror, UNKNOWN_CONFIGS};
 use ottla_metadata::configs::{ConfigDef, ConfigMap};
-use ottla_metadata::mirrors::{KEEPING, MirrorState, TopicMirror, UNKNOWN_CONFIGS};
 use ottla_metadata::topic_policies::{self, Budget, POLICIES_MAX, Subject, TopicPolicies, resolve};
 use ottla_metadata::{ConfigResource, MetadataImage, broker_key};
 use ottla_model::ErrorCode;

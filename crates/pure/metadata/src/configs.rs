@@ -15,6 +15,7 @@ mod dynamic;
 mod effective;
 mod group;
 pub mod key;
+pub mod mirrors;
 pub mod ownership;
 pub mod pauses;
 mod tiered;
@@ -39,7 +40,7 @@ pub(crate) const TOPIC_POLICIES_PREFIX: &str = "topic.policies.";
 
 /// Returns whether a config is state that the brokers keep for themselves. DescribeConfigs and events omit it.
 pub fn is_hidden(name: &str) -> bool {
-    ownership::is_hidden(name) || crate::mirrors::is_status(name)
+    ownership::is_hidden(name) || mirrors::is_status(name)
 }
 
 /// The definition of a node's config, by its name without listener prefix. All options of the store share one, and

@@ -13,7 +13,6 @@ pub mod configs;
 pub mod features;
 pub mod full_directory;
 pub mod joining;
-pub mod mirrors;
 pub mod topic_policies;
 
 pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};

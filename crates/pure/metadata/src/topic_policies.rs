@@ -167,20 +167,20 @@ pub fn check_config(broker: &str, name: &str, value: &str) -> Result<(), String>
             "{name} applies to the whole cluster: set it as the default of all brokers, not for broker {broker}."
         ));
     }
-    match split_config_name(name).filter(|(policy, _)| crate::mirrors::is_valid_name(policy)) {
+    match split_config_name(name).filter(|(policy, _)| crate::configs::mirrors::is_valid_name(policy)) {
         Some((policy, key)) => {
             Rule::parse(key, value).map(drop).map_err(|cause| defect(policy, key, &cause) + ".")
         }
         None => Err(format!(
             "{name} is not of the form {PREFIX}NAME.KEY, with a name of 1 to {} letters, digits, '-' and '_'.",
-            crate::mirrors::NAME_BYTES_MAX
+            crate::configs::mirrors::NAME_BYTES_MAX
         )),
     }
 }
 
 /// Returns whether no policy can govern a topic config, because it is the state of a mirror or of a reassignment.
 pub fn is_exempt_config(name: &str) -> bool {
-    crate::mirrors::is_topic_config(name) || name.ends_with(".replication.throttled.replicas")
+    crate::configs::mirrors::is_topic_config(name) || name.ends_with(".replication.throttled.replicas")
 }
 
 /// Returns the value that takes effect for a topic's config, which can be that of another config. `get` returns the

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::configs;
-use ottla_metadata::mirrors::{KEEPING, UNKNOWN_CONFIGS};
+use ottla_metadata::configs::mirrors::{KEEPING, UNKNOWN_CONFIGS};
 
 use crate::patterns::Selection;
 use crate::snapshot::TopicConfigs;

@@ -3,7 +3,7 @@
 //! Each kind is a list in a config of the topic, with entries of the form `PARTITION:TEXT`. Leaders append and subtract
 //! their own entries, so that none overwrites another's.
 
-use ottla_metadata::mirrors::{ABORTED, FAILED, SKIPPED};
+use ottla_metadata::configs::mirrors::{ABORTED, FAILED, SKIPPED};
 use ottla_model::{Offset, ProducerId};
 
 use crate::failure::Failure;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_metadata::configs::mirrors::RECEIPTS_PREFIX;
 use ottla_patterns::{Dialect, Pattern, PatternError, compile_budget, match_budget};
 
 use crate::status::HELD;

@@ -10,7 +10,7 @@ mod offsets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_auth::acl::AclBinding;
-use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet};
+use ottla_metadata::configs::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet};
 use ottla_model::{Millis, TopicPartition};
 
 use crate::configs::{if_rejected, without_defaults};

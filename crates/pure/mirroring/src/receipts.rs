@@ -4,7 +4,7 @@
 //! the same partition in a second group, which has the same coordinator. An offset without a matching receipt is from
 //! the group's own consumers.
 
-use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_metadata::configs::mirrors::RECEIPTS_PREFIX;
 
 /// A group's offset in one partition. It has no leader epoch, because the two clusters' epochs are unrelated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_auth::acl::AclBinding;
-use ottla_metadata::mirrors::{self, MirrorState, PartitionSet};
+use ottla_metadata::configs::mirrors::{self, MirrorState, PartitionSet};
 use ottla_model::{TopicPartition, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 

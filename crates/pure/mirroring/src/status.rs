@@ -4,7 +4,7 @@
 //! [`SERVED`], [`VERIFIED`], [`LATE_WRITES`] and the findings. A broker adds keys about single topics when it describes
 //! a mirror; those are not stored.
 
-use ottla_metadata::mirrors::PartitionSet;
+use ottla_metadata::configs::mirrors::PartitionSet;
 use ottla_model::lists::{abridged, and_more};
 
 use crate::snapshot::TopicConfigs;

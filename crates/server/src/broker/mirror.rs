@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::ImageUpdate;
-use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
+use ottla_metadata::configs::mirrors::{MirrorConfigs, MirrorState};
 use ottla_mirroring::evidence::Evidence;
 use ottla_mirroring::failure::Failure;
 use ottla_mirroring::ids::IdMask;

@@ -4,11 +4,12 @@
 //! `rules`.
 
 use ottla_controller::{check_balancer_config, is_balancer_config};
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::mirrors;
 use ottla_metadata::configs::{
     self, AlterOperation, BrokerKey, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic,
     broker_or_listener, broker_synonyms, split_listener_prefix,
 };
-use ottla_metadata::{broker_key, mirrors};
 use ottla_model::NodeId;
 
 use super::listeners::{Endpoint, SecurityProtocol};

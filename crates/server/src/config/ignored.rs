@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::configs::{self, mirrors};
 use ottla_metadata::{ConfigResource, ConfigsImage};
-use ottla_metadata::{configs, mirrors};
 use ottla_model::lists::and_more;
 use ottla_model::{ConfigResourceType, NodeId};
 

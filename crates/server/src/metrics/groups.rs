@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_coordinator::group::GroupSummary;
 use ottla_lag::TimeLag;
 use ottla_metadata::MetadataImage;
-use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_metadata::configs::mirrors::RECEIPTS_PREFIX;
 use ottla_model::Uuid;
 use tokio::runtime::Handle;
 

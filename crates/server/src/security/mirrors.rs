@@ -10,7 +10,7 @@ use ottla_auth::SecurityProtocol;
 use ottla_auth::sasl::msk_iam::{AwsKeys, Region};
 use ottla_login::{ClientLogin, SystemProperties, TokenProvider};
 use ottla_metadata::configs::ConfigMap;
-use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_metadata::configs::mirrors::MirrorConfigs;
 use ottla_providers::Providers;
 use ottla_rpc::{ConfigNames, Security};
 use ottla_store::AwsRole;

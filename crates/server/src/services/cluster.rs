@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::ConfigsImage;
+use ottla_metadata::configs::mirrors::MirrorConfigs;
 use ottla_metadata::configs::{ConfigMap, Layers};
-use ottla_metadata::mirrors::MirrorConfigs;
 use ottla_model::NodeId;
 use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_runtime::watch;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::mirrors::{CAUGHT_UP_TIMESTAMP, MirrorState};
+use ottla_metadata::configs::mirrors::{CAUGHT_UP_TIMESTAMP, MirrorState};
 
 use super::{Planner, TopicChange};
 use crate::configs::{Followed, follow, is_compacted};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::mirrors::{MirrorState, OFFSETS_PENDING, SOURCE_TOPIC_ID};
+use ottla_metadata::configs::mirrors::{MirrorState, OFFSETS_PENDING, SOURCE_TOPIC_ID};
 use ottla_model::{Offset, TopicPartition};
 use ottla_protocol::api::mirrors::MirrorPartition;
 

@@ -7,7 +7,7 @@ mod topics;
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
+use ottla_metadata::configs::mirrors::{MirrorConfigs, MirrorState};
 use ottla_mirroring::snapshot::{Destination, LocalTopic, Reading, Source, SourceTopic};
 use ottla_mirroring::status::Finding;
 use ottla_mirroring::{Memory, Plan, Scope};

@@ -15,7 +15,7 @@ use ottla_coordinator::transaction::{
     Operation, Partitions, Producer, Protocol, Reply, Request, Response, TransactionConfig,
     TransactionCoordinator, by_topic,
 };
-use ottla_metadata::mirrors::TopicMirror;
+use ottla_metadata::configs::mirrors::TopicMirror;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::add_partitions_to_txn::{

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_mirroring::compare;
 use ottla_mirroring::failure::Failure;
 use ottla_mirroring::search::{Alignment, Cut, Search};

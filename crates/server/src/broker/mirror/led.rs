@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_metadata::mirrors::{MirrorState, TopicMirror};
+use ottla_metadata::configs::mirrors::{MirrorState, TopicMirror};
 use ottla_mirroring::evidence::Evidence;
 use ottla_mirroring::failure::Failure;
 use ottla_model::{Backoff, LeaderEpoch, Millis, Offset, ProducerId, Uuid};

@@ -1,7 +1,7 @@
 //! Reads of a mirror partition's own log and configs, for the comparison with its source.
 
 use ottla_commit_log::ReadLimit;
-use ottla_metadata::mirrors::CAUGHT_UP_TIMESTAMP;
+use ottla_metadata::configs::mirrors::CAUGHT_UP_TIMESTAMP;
 use ottla_metadata::topic_key;
 use ottla_mirroring::evidence::Evidence;
 use ottla_mirroring::failure::Failure;

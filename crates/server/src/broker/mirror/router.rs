@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_mirroring::failure::Failure;
 use ottla_runtime::threads::Seat;
 use ottla_runtime::watch;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use ottla_metadata::ConfigResource;
-use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
+use ottla_metadata::configs::mirrors::{MirrorConfigs, MirrorState};
 use ottla_mirroring::evidence::Evidence;
 use ottla_mirroring::patterns::Selection;
 use ottla_mirroring::status::Finding;

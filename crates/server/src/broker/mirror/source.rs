@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ottla_login::SystemProperties;
-use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_metadata::configs::mirrors::MirrorConfigs;
 use ottla_metadata::{ConfigResource, broker_key};
 use ottla_mirroring::configs::DELETING;
 use ottla_mirroring::failure::Failure;

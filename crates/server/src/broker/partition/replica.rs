@@ -15,7 +15,7 @@ use std::task::Waker;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{AppendError, AppendOrigin, Log, Staged, StorageError, VerificationGuard};
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_metadata::{CleanElections, MetadataImage};
 use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, PartitionEpoch, ProducerId, Uuid,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ottla_commit_log::{LogConfig, Tiering};
 use ottla_metadata::configs::delivery::Timing;
+use ottla_metadata::configs::mirrors::TopicMirror;
 use ottla_metadata::configs::{BrokerKey, Layers, TopicConfigs, TopicKey};
-use ottla_metadata::mirrors::TopicMirror;
 use ottla_metadata::{MetadataImage, broker_key, topic_key};
 use ottla_model::NodeId;
 use ottla_record::validate::{ProduceRules, SchemaRules, SubjectStrategy};

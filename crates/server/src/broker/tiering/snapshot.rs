@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_commit_log::LogConfig;
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_runtime::clock;
 use ottla_tier::{

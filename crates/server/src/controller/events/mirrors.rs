@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorState};
 use ottla_model::ConfigResourceType;
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::ConfigRecord;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_metadata::{configs, mirrors};
+use ottla_metadata::configs::{self, mirrors};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};

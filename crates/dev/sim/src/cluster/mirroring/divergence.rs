@@ -4,8 +4,8 @@
 //! pause. It is then recovered, and the audit compares it with the source.
 
 use bytes::Bytes;
-use ottla_metadata::mirrors::FAILED;
-use ottla_metadata::mirrors::MirrorState::{LogAlignment, Mirroring, Paused};
+use ottla_metadata::configs::mirrors::FAILED;
+use ottla_metadata::configs::mirrors::MirrorState::{LogAlignment, Mirroring, Paused};
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_record::Batches;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorState};
 use ottla_mirroring::patterns::TOPICS_INCLUDE;
 use ottla_mirroring::status::{HELD, OFFSETS_PENDING_PREFIX, REQUEST, VERIFIED, VERIFY, Verification};
 use ottla_model::ConfigResourceType;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_metadata::mirrors::MirrorState::{Mirroring, Paused, Stopped};
+use ottla_metadata::configs::mirrors::MirrorState::{Mirroring, Paused, Stopped};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

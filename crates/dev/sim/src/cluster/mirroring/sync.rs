@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, MetadataImage};
 use ottla_mirroring::patterns::Patterns;
 use ottla_mirroring::status::{REQUEST, SERVED, SyncRequest, VERIFIED};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::mirrors::TopicMirror;
+use ottla_metadata::configs::mirrors::TopicMirror;
 use ottla_model::{Millis, Now, Uuid};
 use ottla_protocol::Str;
 

@@ -8,8 +8,9 @@
 //! Ottla's own client, and only by a broker with a store. So are Scrub and DescribeDelivery, by every broker;
 //! CallerAddress, by a broker with an authorizer; and ReportLogs and WatchBroker, by a controller.
 
+use ottla_metadata::ConfigResource;
+use ottla_metadata::configs::mirrors;
 use ottla_metadata::features::KRAFT_VERSION;
-use ottla_metadata::{ConfigResource, mirrors};
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
-use ottla_metadata::mirrors::{self, MirrorConfigs, TopicMirror};
+use ottla_metadata::configs::mirrors::{self, MirrorConfigs, TopicMirror};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicImage};
 use ottla_mirroring::status;
 use ottla_model::{ConfigResourceType, ErrorCode};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
 use ottla_coordinator::group::{Request, Response};
-use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_metadata::configs::mirrors::RECEIPTS_PREFIX;
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::api::access::Access;

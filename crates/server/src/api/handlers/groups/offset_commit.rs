@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{Request, Response};
 use ottla_metadata::broker_key;
-use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_metadata::configs::mirrors::RECEIPTS_PREFIX;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_metadata::configs::mirrors;
 use ottla_metadata::configs::{self, AlterOperation, ownership};
-use ottla_metadata::mirrors;
 use ottla_model::{ConfigResourceType, ErrorCode};
 use ottla_protocol::{ApiKey, Listener, Request, Str};
 

@@ -4,7 +4,7 @@
 
 use ottla_auth::acl::Operation;
 use ottla_metadata::MetadataImage;
-use ottla_metadata::mirrors::TopicMirror;
+use ottla_metadata::configs::mirrors::TopicMirror;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::create_partitions::{

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{LogStatus, LogView, SyncKind};
-use ottla_metadata::mirrors::TopicMirror;
+use ottla_metadata::configs::mirrors::TopicMirror;
 use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::validate::ProduceRules;
 use ottla_remote_log::RemoteLog;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::producer_state::ProducerState;
 use ottla_commit_log::{AppendError, AppendOrigin, StorageError};
-use ottla_metadata::mirrors::{MirrorState, TopicMirror};
+use ottla_metadata::configs::mirrors::{MirrorState, TopicMirror};
 use ottla_mirroring::search::Cut;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
 use ottla_record::control::{EndTxnMarker, TransactionResult};

@@ -165,7 +165,7 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         "../pure/balancer/src",
         "../pure/metadata/src/configs/delivery.rs",
         "../pure/metadata/src/configs/pauses.rs",
-        "../pure/metadata/src/mirrors.rs",
+        "../pure/metadata/src/configs/mirrors.rs",
         "../pure/controller/src",
         "../pure/coordinator/src",
         "../engines/providers/src",

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::configs::mirrors::{self, MirrorState};
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
 use ottla_model::{ConfigResourceType, ErrorCode, TopicPartition};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use ottla_metadata::MetadataImage;
-use ottla_metadata::mirrors::{MirrorState, PartitionSet, STATE};
+use ottla_metadata::configs::mirrors::{MirrorState, PartitionSet, STATE};
 use ottla_mirroring::Scope;
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::snapshot::{Destination, Group, LocalTopic, Reading, Source, SourceTopic};
