@@ -3,10 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_protocol::MessageSchema;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 use ottla_protocol::records::share::{ShareRecordKey, ShareRecordValue};
 use ottla_protocol::records::transaction::{TransactionRecordKey, TransactionRecordValue};
-use ottla_protocol::schema::{DefaultValue, MessageSchema, StructSchema, Type};
+use ottla_protocol::schema::{DefaultValue, StructSchema, Type};
 use ottla_protocol::{DecodeError, Decoder, Tree};
 use serde_json::{Map, Value};
 

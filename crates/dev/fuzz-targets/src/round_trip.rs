@@ -1,7 +1,7 @@
 //! The round trip of a request, a response or a stored record.
 
 use bytes::Bytes;
-use ottla_protocol::schema::MessageSchema;
+use ottla_protocol::MessageSchema;
 use ottla_protocol::{AnyMessage, Decoder, Encoder};
 
 /// Asserts that a decoded message encodes, and that those bytes decode and encode to themselves.

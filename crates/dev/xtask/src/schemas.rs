@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use ottla_protocol::schema::{DefaultValue, FieldSchema, MessageKind, MessageSchema, StructSchema, Type};
+use ottla_protocol::schema::{DefaultValue, FieldSchema, StructSchema, Type};
 use ottla_protocol::{ApiKey, Listener, Versions};
+use ottla_protocol::{MessageKind, MessageSchema};
 use serde_json::{Map, Value};
 
 use crate::command::{self, run_quietly};

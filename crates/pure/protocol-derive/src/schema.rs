@@ -20,9 +20,9 @@ pub fn expand(parsed: &Struct) -> TokenStream {
             impl ::ottla_protocol::Message for #ident {
                 const VERSIONS: ::ottla_protocol::Versions = #versions;
                 const FLEXIBLE: ::ottla_protocol::Versions = #flexible;
-                const SCHEMA: &'static ::ottla_protocol::schema::MessageSchema =
-                    &::ottla_protocol::schema::MessageSchema {
-                        kind: ::ottla_protocol::schema::MessageKind::#kind,
+                const SCHEMA: &'static ::ottla_protocol::MessageSchema =
+                    &::ottla_protocol::MessageSchema {
+                        kind: ::ottla_protocol::MessageKind::#kind,
                         api_key: #key,
                         versions: #versions,
                         flexible: #flexible,

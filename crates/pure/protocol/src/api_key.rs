@@ -1,6 +1,8 @@
 //! The table of API keys: numbers, names, listeners, and how a broker treats them.
 
-use crate::schema::MessageSchema;
+use crate::MessageSchema;
+use crate::api::fetch::FetchResponse;
+use crate::api::fetch_references::{ExtendedFetchRequest, TaggedFetchRequest, TaggedFetchResponse};
 use crate::{Message, Versions};
 
 /// The kind of listener a request arrives on.
@@ -163,6 +165,16 @@ api_keys! {
     DeleteShareGroupOffsets = 92: delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse}, [Broker], [];
     StreamsGroupTopologyDescriptionUpdate = 93: streams_group_topology_description_update::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse}, [Broker], [];
     UnregisterController = 94: unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse}, [Broker, Controller], [Forwarded];
+}
+
+impl Request for TaggedFetchRequest {
+    const KEY: ApiKey = ApiKey::Fetch;
+    type Response = TaggedFetchResponse;
+}
+
+impl Request for ExtendedFetchRequest {
+    const KEY: ApiKey = ApiKey::Fetch;
+    type Response = FetchResponse;
 }
 
 impl ApiKey {

@@ -46,8 +46,8 @@ pub use frame::{
     encode_private_request, encode_request, encode_response,
 };
 pub use header::{RequestHeader, ResponseHeader};
-pub use message::Message;
 pub use message::any::AnyMessage;
+pub use message::{Message, MessageKind, MessageSchema};
 /// Derives [`Message`](trait@Message) and its parts.
 pub use ottla_protocol_derive::Message;
 pub use produce_encoder::{Acknowledgement, encode_acknowledgements};
@@ -60,7 +60,7 @@ pub use wire::decoder::{DecodeError, DecodeErrorKind, Decoder};
 pub use wire::encoder::{EncodeError, EncodeErrorKind, Encoder, Segment};
 
 /// Returns the schemas of all of Apache Kafka's messages: requests, responses, headers and records.
-pub fn schemas() -> impl Iterator<Item = &'static schema::MessageSchema> {
+pub fn schemas() -> impl Iterator<Item = &'static MessageSchema> {
     let apis = ApiKey::ALL.iter().flat_map(|key| [key.request_schema(), key.response_schema()]);
     apis.chain([RequestHeader::SCHEMA, ResponseHeader::SCHEMA]).chain(records::schemas())
 }

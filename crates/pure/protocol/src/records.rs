@@ -12,7 +12,7 @@ pub mod storage;
 pub mod transaction;
 
 use crate::Message;
-use crate::schema::MessageSchema;
+use crate::MessageSchema;
 
 /// Messages that do not belong to the record enum of any topic.
 const OTHERS: &[&MessageSchema] = &[

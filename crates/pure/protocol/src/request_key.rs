@@ -6,8 +6,13 @@
 
 use std::fmt;
 
+use crate::MessageSchema;
 use crate::api::api_versions::ApiVersion;
-use crate::schema::MessageSchema;
+use crate::api::describe_delivery::{ExtendedDescribeDeliveryRequest, ExtendedDescribeDeliveryResponse};
+use crate::api::describe_tiering::{ExtendedDescribeTieringRequest, ExtendedDescribeTieringResponse};
+use crate::api::diagnose::{ExtendedDiagnoseRequest, ExtendedDiagnoseResponse};
+use crate::api::rebuild_tier::{ExtendedRebuildTierRequest, ExtendedRebuildTierResponse};
+use crate::api::report_logs::{ExtendedReportLogsRequest, ReportLogsResponse};
 use crate::{ApiKey, Message, Versions};
 
 /// A request of a private API. Its response has the same version.
@@ -64,6 +69,33 @@ private_keys! {
     RebuildTier = 20008: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
     AdoptStore = 20009: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
     DescribeDelivery = 20010: describe_delivery::{DescribeDeliveryRequest, DescribeDeliveryResponse};
+}
+
+// The messages that extend an API with tagged fields have its key.
+
+impl PrivateRequest for ExtendedDiagnoseRequest {
+    const KEY: PrivateKey = PrivateKey::Diagnose;
+    type Response = ExtendedDiagnoseResponse;
+}
+
+impl PrivateRequest for ExtendedDescribeTieringRequest {
+    const KEY: PrivateKey = PrivateKey::DescribeTiering;
+    type Response = ExtendedDescribeTieringResponse;
+}
+
+impl PrivateRequest for ExtendedReportLogsRequest {
+    const KEY: PrivateKey = PrivateKey::ReportLogs;
+    type Response = ReportLogsResponse;
+}
+
+impl PrivateRequest for ExtendedRebuildTierRequest {
+    const KEY: PrivateKey = PrivateKey::RebuildTier;
+    type Response = ExtendedRebuildTierResponse;
+}
+
+impl PrivateRequest for ExtendedDescribeDeliveryRequest {
+    const KEY: PrivateKey = PrivateKey::DescribeDelivery;
+    type Response = ExtendedDescribeDeliveryResponse;
 }
 
 impl PrivateKey {

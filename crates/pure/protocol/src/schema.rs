@@ -3,5 +3,4 @@
 
 mod fields;
 
-pub use crate::message::{MessageKind, MessageSchema};
 pub use fields::{DefaultValue, FieldSchema, StructSchema, Type};

@@ -3,7 +3,7 @@
 //! Times are milliseconds since the epoch by the broker's clock. A time or a count is -1 if there is none, or if it is
 //! unknown.
 
-use crate::{Message, PrivateKey, PrivateRequest, Str};
+use crate::{Message, Str};
 
 /// Defines the messages with further fields. Programs construct the existing structs, so those cannot gain any.
 macro_rules! messages {
@@ -74,9 +74,4 @@ messages! {
         #[field(tag = 0, default = -1)]
         pub held_by_offset: i64,
     }
-}
-
-impl PrivateRequest for ExtendedDescribeDeliveryRequest {
-    const KEY: PrivateKey = PrivateKey::DescribeDelivery;
-    type Response = ExtendedDescribeDeliveryResponse;
 }

@@ -1,6 +1,6 @@
 //! DescribeTiering, API key 20002. It is [private to Ottla](crate::PrivateKey).
 
-use crate::{Message, PrivateKey, PrivateRequest, Str};
+use crate::{Message, Str};
 
 /// Defines the messages with further fields. Programs construct the existing structs, so those cannot gain any.
 macro_rules! messages {
@@ -52,11 +52,6 @@ messages! {
         #[field(versions = "0+", tag = 0)]
         pub is_split: bool,
     }
-}
-
-impl PrivateRequest for ExtendedDescribeTieringRequest {
-    const KEY: PrivateKey = PrivateKey::DescribeTiering;
-    type Response = ExtendedDescribeTieringResponse;
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]

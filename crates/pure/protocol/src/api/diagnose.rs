@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use ottla_model::Uuid;
 
-use crate::{Message, PrivateKey, PrivateRequest, Str};
+use crate::{Message, Str};
 
 /// Defines a request with further fields. Programs construct the existing struct, so it cannot gain any.
 macro_rules! diagnose_request {
@@ -49,11 +49,6 @@ diagnose_request! {
         #[field(tag = 1)]
         pub findings: bool,
     }
-}
-
-impl PrivateRequest for ExtendedDiagnoseRequest {
-    const KEY: PrivateKey = PrivateKey::Diagnose;
-    type Response = ExtendedDiagnoseResponse;
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]

@@ -9,7 +9,7 @@ use super::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse,
     ForgottenTopic, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ReplicaState, SnapshotId,
 };
-use crate::{ApiKey, Message, Records, Request, Str};
+use crate::{Message, Records, Str};
 
 /// Defines a request with further fields. Programs construct the existing structs, so those cannot gain any.
 macro_rules! tagged_request {
@@ -119,16 +119,6 @@ pub struct FetchExtent {
     pub length: u32,
     /// The CRC-32C of the `length` bytes.
     pub crc: u32,
-}
-
-impl Request for TaggedFetchRequest {
-    const KEY: ApiKey = ApiKey::Fetch;
-    type Response = TaggedFetchResponse;
-}
-
-impl Request for ExtendedFetchRequest {
-    const KEY: ApiKey = ApiKey::Fetch;
-    type Response = FetchResponse;
 }
 
 impl ExtendedFetchRequest {

@@ -2,7 +2,7 @@
 
 use ottla_model::Uuid;
 
-use crate::{Message, PrivateKey, PrivateRequest, Str};
+use crate::{Message, Str};
 
 /// The step that changes nothing. A follower returns only its log start offset.
 pub const PREVIEW: i8 = 0;
@@ -100,11 +100,6 @@ messages! {
         #[field(versions = "0+", tag = 0)]
         pub conflict: Option<RebuildConflict>,
     }
-}
-
-impl PrivateRequest for ExtendedRebuildTierRequest {
-    const KEY: PrivateKey = PrivateKey::RebuildTier;
-    type Response = ExtendedRebuildTierResponse;
 }
 
 /// Two logs of one partition: the leader's, and that in the store.

@@ -2,7 +2,7 @@
 
 use ottla_model::Uuid;
 
-use crate::{Message, PrivateKey, PrivateRequest};
+use crate::Message;
 
 /// The `lost_end_offset` of a log with batches that has replaced a lost one of unknown length.
 pub const UNKNOWN_END: i64 = i64::MAX;
@@ -49,11 +49,6 @@ messages! {
         #[field(versions = "0+", tag = 0, ignorable)]
         pub lost_end_offset: i64,
     }
-}
-
-impl PrivateRequest for ExtendedReportLogsRequest {
-    const KEY: PrivateKey = PrivateKey::ReportLogs;
-    type Response = ReportLogsResponse;
 }
 
 /// The response to [`ReportLogsRequest`].

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::schema::{DefaultValue, FieldSchema, MessageSchema, StructSchema, Type};
+use crate::MessageSchema;
+use crate::schema::{DefaultValue, FieldSchema, StructSchema, Type};
 use crate::wire::{Wire, WireNullable};
 use crate::{EncodeError, Encoder, Str, Tree};
 

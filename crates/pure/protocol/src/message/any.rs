@@ -4,7 +4,7 @@
 use std::any::Any;
 use std::fmt;
 
-use crate::schema::MessageSchema;
+use crate::MessageSchema;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Message, Tree};
 
 /// A decoded message of any type, returned by [`MessageSchema::decode`].

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_model::Uuid;
 
-use crate::schema::MessageSchema;
+use crate::MessageSchema;
 use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message, Str, Tree, Versions};
 
 /// The only supported frame version.

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 use kafka_wire::KafkaMessage;
 use kafka_wire_core::{ApiVersion, DecodeLimits};
-use ottla_protocol::schema::MessageSchema;
+use ottla_protocol::MessageSchema;
 use ottla_protocol::{ApiKey, Decoder, Encoder, Versions};
 
 use crate::random::{self, Random};

@@ -2,10 +2,10 @@
 //! Decoding must not panic, memory must stay in proportion to the input, and anything that decodes must encode again.
 
 use bytes::Bytes;
+use ottla_protocol::MessageSchema;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::produce::ProduceRequest;
-use ottla_protocol::schema::MessageSchema;
 use ottla_protocol::{DecodeErrorKind, Decoder, Encoder, Message, RequestHeader};
 
 use crate::frames;

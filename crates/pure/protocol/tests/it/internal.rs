@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ottla_protocol::MessageSchema;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::records::share::{ShareRecordKey, ShareRecordValue};
 use ottla_protocol::records::transaction::{TransactionRecordKey, TransactionRecordValue};
-use ottla_protocol::schema::MessageSchema;
 use ottla_protocol::{Decoder, Encoder, Tree};
 use serde_json::Value;
 

@@ -1,7 +1,8 @@
 //! Random messages straight from the schema, as bytes: a second, naive codec to hold the derived one against.
 
 use bytes::Bytes;
-use ottla_protocol::schema::{DefaultValue, FieldSchema, MessageSchema, StructSchema, Type};
+use ottla_protocol::MessageSchema;
+use ottla_protocol::schema::{DefaultValue, FieldSchema, StructSchema, Type};
 
 /// A small generator (xorshift64*): the same seed gives the same bytes.
 pub struct Random(u64);

@@ -14,7 +14,8 @@
 use anyhow::{Result, ensure};
 use ottla_model::Uuid;
 use ottla_protocol::ApiKey;
-use ottla_protocol::schema::{MessageSchema, Type};
+use ottla_protocol::MessageSchema;
+use ottla_protocol::schema::Type;
 use serde_json::{Value, json};
 
 use super::codec;
