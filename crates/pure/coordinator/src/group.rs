@@ -14,6 +14,8 @@
 
 mod body;
 mod classic;
+mod classic_state;
+mod cluster;
 mod config;
 mod consumer;
 mod coordinator;
@@ -22,6 +24,7 @@ mod error;
 mod fixture;
 mod group_type;
 mod load;
+mod memory;
 mod modern;
 mod offsets;
 mod outbox;
@@ -34,13 +37,15 @@ mod streams;
 mod timers;
 
 pub use config::CoordinatorConfig;
-pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
+pub use config::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 pub use coordinator::{CommittedOffset, GroupCoordinator, GroupCounts, GroupSummary, Ownership};
 pub use error::GroupError;
-pub use modern::GroupMemory;
+pub use memory::GroupMemory;
 pub use outbox::append_error;
+pub use request::consumer::HeartbeatOutcome;
+pub use request::resolved_regexes::ResolvedRegexes;
+pub use request::share::{ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind};
+pub use request::streams::StreamsHeartbeatOutcome;
 pub use request::{Actions, Event, Request, Response};
-pub use share::{
-    ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind, validate_share_heartbeat,
-};
-pub use streams::{StreamsHeartbeatOutcome, validate_streams_heartbeat};
+pub use share::validate_share_heartbeat;
+pub use streams::validate_streams_heartbeat;

@@ -6,7 +6,7 @@ use ottla_model::Uuid;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
-use crate::group::classic::ClassicGroup;
+use crate::group::classic_state::ClassicGroup;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;

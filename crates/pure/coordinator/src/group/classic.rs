@@ -1,17 +1,13 @@
 //! Classic groups: the rebalance protocol of JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-mod group;
 mod join;
 mod membership;
 mod rebalance;
-mod subscription;
 mod sync;
 mod withholding;
 
 pub(crate) use join::{Join, describe_protocols, join_response};
 pub(crate) use sync::sync_failure;
-
-pub(crate) use group::{Assignment, CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::pauses::Pauses;

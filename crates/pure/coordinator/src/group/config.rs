@@ -1,13 +1,15 @@
 //! The group coordinator's configs. All of them can change at run time.
 
+pub(crate) mod consumer;
+
 use std::sync::Arc;
 
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_model::NodeId;
 
-use crate::group::consumer::ConsumerConfig;
-use crate::group::modern::GroupMemory;
+use self::consumer::ConsumerConfig;
+use crate::group::memory::GroupMemory;
 
 /// The values of the broker's `group.*` and `offsets.*` configs. Times are in milliseconds.
 #[derive(Clone, Debug)]

@@ -7,7 +7,6 @@
 //! Invariant: a partition is in the current assignment, or pending revocation, of at most one member.
 
 mod classic_members;
-mod config;
 mod describe;
 mod downgrade;
 mod embedded;
@@ -15,20 +14,17 @@ mod group;
 mod heartbeat;
 mod member;
 mod membership;
-mod outcome;
+mod modern;
 mod pauses;
 mod reconcile;
 mod regexes;
-mod resolved_regexes;
 mod target;
 #[cfg(test)]
 mod tests;
 mod upgrade;
+mod validation;
 
 pub(crate) use classic_members::{classic_heartbeat, classic_join, classic_leave, classic_sync};
-pub use config::{Assignor, ConsumerConfig, MigrationPolicy};
 pub(crate) use group::{ConsumerGroup, ConsumerWrite};
 pub(crate) use heartbeat::{heartbeat, is_routine};
-pub use outcome::HeartbeatOutcome;
 pub(crate) use regexes::store_regexes;
-pub use resolved_regexes::ResolvedRegexes;

@@ -10,10 +10,10 @@ use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupMetadataValue;
 
 use crate::group::body::{Body, Modern};
-use crate::group::classic::{ClassicGroup, GroupState, MemberState, Protocol};
+use crate::group::classic_state::{ClassicGroup, GroupState, MemberState, Protocol};
+use crate::group::cluster::Cluster;
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::group_type::is_group_key;
-use crate::group::modern::Cluster;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::records::{self, Decoded};
 use crate::group::request::Actions;

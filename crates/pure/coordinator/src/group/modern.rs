@@ -4,10 +4,8 @@
 //! changes a working copy through a [`Write`], which replays each record as it is added. The coordinator keeps the last
 //! committed value of a group while it has uncommitted records, and returns to it if an append fails.
 
-mod cluster;
 mod counts;
 mod membership;
-mod memory;
 mod soft_state;
 mod static_members;
 mod subscription;
@@ -21,19 +19,17 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
-pub(crate) use cluster::Cluster;
 pub(crate) use counts::{Counts, remove_entry};
 pub(crate) use membership::{Membership, check_member_epoch};
-pub use memory::GroupMemory;
-pub(crate) use memory::{Charge, Footprint, NAME_BYTES, Size, name_bytes};
 pub(crate) use soft_state::SoftState;
 pub(crate) use static_members::{STATIC_LEAVE_EPOCH, StaticMembers};
 pub(crate) use subscription::check_subscription_size;
 pub(crate) use write::{Changes, FollowUp, Write};
 
-use crate::group::classic::ClassicGroup;
+use crate::group::classic_state::ClassicGroup;
 use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;
+use crate::group::memory::{Footprint, Size};
 use crate::group::timers::TimerKind;
 
 /// The state and the rules of one type of group.

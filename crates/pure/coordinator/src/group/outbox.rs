@@ -6,7 +6,7 @@ use ottla_model::{ErrorCode, Monotonic, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 
-use crate::group::classic::{Assignment, MemberState};
+use crate::group::classic_state::{Assignment, MemberState};
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::request::{Actions, Response};
 use crate::machine::{Append, AppendId, Record, Ticket, TransactionalProducer};

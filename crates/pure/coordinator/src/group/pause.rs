@@ -10,7 +10,7 @@ use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::Millis;
 use ottla_protocol::Str;
 
-use crate::group::modern::Cluster;
+use crate::group::cluster::Cluster;
 
 /// A topic name and a partition index.
 pub(crate) type NamedPartition = (Str, i32);

@@ -42,7 +42,7 @@ use ottla_protocol::records::group::{
 };
 use ottla_protocol::{DecodeError, Decoder, Encoder, Message, Str};
 
-use crate::group::classic::{Assignment, ClassicGroup};
+use crate::group::classic_state::{Assignment, ClassicGroup};
 use crate::group::group_type::GroupType;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::machine::{DecodeRecordError, Record};

@@ -1,5 +1,10 @@
 //! The requests and responses of the group coordinator.
 
+pub(crate) mod consumer;
+pub(crate) mod resolved_regexes;
+pub(crate) mod share;
+pub(crate) mod streams;
+
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
@@ -20,10 +25,11 @@ use ottla_protocol::api::streams_group_describe::DescribedGroup as DescribedStre
 use ottla_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::group::consumer::{HeartbeatOutcome, ResolvedRegexes};
+use self::consumer::HeartbeatOutcome;
+use self::resolved_regexes::ResolvedRegexes;
+use self::share::{ShareOperation, ShareReply};
+use self::streams::StreamsHeartbeatOutcome;
 use crate::group::error::GroupError;
-use crate::group::share::{ShareOperation, ShareReply};
-use crate::group::streams::StreamsHeartbeatOutcome;
 use crate::machine::{self, TransactionalProducer};
 
 /// An input of the group coordinator.

@@ -12,10 +12,8 @@ mod changes;
 mod group;
 mod heartbeat;
 mod partitions;
-mod request;
 
 pub(crate) use changes::{alter_offsets, complete, delete_offsets, forget_deleted_topics};
 pub(crate) use group::ShareGroup;
 pub use heartbeat::validate_share_heartbeat;
 pub(crate) use heartbeat::{heartbeat, is_routine};
-pub use request::{ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind};

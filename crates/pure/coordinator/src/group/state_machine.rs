@@ -8,8 +8,8 @@ use ottla_model::{ErrorCode, Monotonic, Now, Offset, ProducerId};
 
 use super::config::CoordinatorConfig;
 use super::coordinator::GroupCoordinator;
+use super::request::share::ShareOperation;
 use super::request::{Actions, Event, Request, Response};
-use super::share::ShareOperation;
 use crate::batch_limit::BatchLimit;
 use crate::machine::{DecodeRecordError, ImageUpdate, Replayed, StateMachine, TransactionResult};
 

@@ -16,7 +16,7 @@ mod group;
 mod heartbeat;
 mod member;
 mod membership;
-mod outcome;
+mod modern;
 mod reconcile;
 mod target;
 mod task;
@@ -27,5 +27,4 @@ mod validation;
 
 pub(crate) use group::StreamsGroup;
 pub(crate) use heartbeat::{heartbeat, is_routine};
-pub use outcome::StreamsHeartbeatOutcome;
 pub use validation::validate_streams_heartbeat;

@@ -7,7 +7,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 
 use super::Step;
-use super::group::{ClassicGroup, GroupState, Member, MemberState, Protocol, session_key};
+use crate::group::classic_state::{ClassicGroup, GroupState, Member, MemberState, Protocol, session_key};
 use crate::group::config::CoordinatorConfig;
 use crate::group::outbox::{Effect, StaticReplaced};
 use crate::group::records;

@@ -6,7 +6,7 @@ use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::leave_group::{LeaveGroupResponse, MemberIdentity, MemberResponse};
 
 use super::Step;
-use super::group::{ClassicGroup, GroupState};
+use crate::group::classic_state::{ClassicGroup, GroupState};
 
 impl ClassicGroup {
     /// Handles a Heartbeat request.

@@ -5,7 +5,7 @@ use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 
 use super::Step;
-use super::group::{ClassicGroup, GroupState};
+use crate::group::classic_state::{ClassicGroup, GroupState, session_key};
 use crate::group::outbox::Effect;
 use crate::group::records;
 use crate::group::timers::{Timer, TimerKey};
@@ -182,7 +182,7 @@ impl ClassicGroup {
         }
         for (id, member) in &mut self.members {
             let timer: &mut Timer = &mut member.session;
-            step.timers.clear(timer, || super::group::session_key(&self.id, id));
+            step.timers.clear(timer, || session_key(&self.id, id));
         }
     }
 }

@@ -8,7 +8,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::Step;
-use super::group::{Assignment, ClassicGroup, GroupState};
+use crate::group::classic_state::{Assignment, ClassicGroup, GroupState};
 use crate::group::outbox::Effect;
 use crate::group::records;
 use crate::group::request::Response;

@@ -9,8 +9,8 @@ use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProt
 use ottla_protocol::{Message, Str};
 
 use super::Step;
-use super::group::{Assignment, CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, Member};
 use super::join::Join;
+use crate::group::classic_state::{Assignment, CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, Member};
 use crate::group::pause::{NamedPartition, partitions_of, paused_of};
 use crate::group::records::{self, EMBEDDED_VERSION_MAX, decode_embedded};
 

@@ -12,12 +12,13 @@ use ottla_protocol::api::join_group::JoinGroupResponse;
 use ottla_protocol::api::leave_group::{LeaveGroupResponse, MemberIdentity, MemberResponse};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::config::MigrationPolicy;
 use super::downgrade::downgrade;
 use super::group::{ConsumerWrite, session_timeout_ms};
 use super::member::{Member, MemberState, epoch_in, sorted};
 use super::{embedded, membership, reconcile, target};
-use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, Join, describe_protocols};
+use crate::group::classic::{Join, describe_protocols};
+use crate::group::classic_state::CONSUMER_PROTOCOL_TYPE;
+use crate::group::config::consumer::MigrationPolicy;
 use crate::group::error::GroupError;
 use crate::group::timers::TimerKind;
 

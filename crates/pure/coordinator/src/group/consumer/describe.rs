@@ -4,9 +4,9 @@ use ottla_metadata::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions};
 
-use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{Partition, by_topic};
+use crate::group::config::consumer::ConsumerConfig;
 use crate::group::modern::ModernGroup;
 
 const CLASSIC_MEMBER: i8 = 0;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ottla_protocol::Str;
 
-use super::config::MigrationPolicy;
 use super::group::{ConsumerWrite, session_timeout_ms};
 use super::{embedded, pauses};
-use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
+use crate::group::classic_state::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
+use crate::group::config::consumer::MigrationPolicy;
 use crate::group::modern::ModernGroup;
 
 /// Converts the group to a classic group without the sorted `leaving` members, if all others use the classic protocol

@@ -12,7 +12,7 @@ use ottla_protocol::records::embedded::{
 use ottla_protocol::records::group::{ClassicMemberMetadata, ClassicProtocol};
 
 use super::member::{Member, MemberMetadata, Partition, Subscription, by_topic, flatten};
-use crate::group::classic::MemberState;
+use crate::group::classic_state::MemberState;
 pub(super) use crate::group::records::decode_embedded as decode;
 use crate::group::records::{self, EMBEDDED_VERSION_MAX};
 

@@ -1,7 +1,5 @@
 //! The state of a consumer group, as the replay of its records.
 
-mod modern;
-
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -12,10 +10,11 @@ use ottla_protocol::records::group::{
     ConsumerGroupRegularExpressionValue, GroupRecordKey,
 };
 
-use super::config::{Assignor, ConsumerConfig};
 use super::member::{CurrentAssignment, Member, MemberMetadata, Partition, Subscription, sorted};
+use crate::group::config::consumer::{Assignor, ConsumerConfig};
 use crate::group::error::GroupError;
-use crate::group::modern::{Counts, Footprint, Membership, StaticMembers, Write, name_bytes, remove_entry};
+use crate::group::memory::{Footprint, name_bytes};
+use crate::group::modern::{Counts, Membership, StaticMembers, Write, remove_entry};
 use crate::group::pause::NamedPartition;
 
 /// A change of a consumer group.
@@ -33,13 +32,13 @@ pub(crate) struct ConsumerGroup {
     /// The member id of each instance id.
     pub(super) static_members: StaticMembers,
     /// The number of members with each distinct subscription.
-    subscriptions: Counts<Arc<Subscription>>,
+    pub(super) subscriptions: Counts<Arc<Subscription>>,
     /// The topics of all subscriptions and resolved regular expressions.
     pub(crate) topics: Counts<Str>,
     /// The number of distinct subscriptions with each regular expression, resolved or not.
     pub(super) regexes: Counts<Str>,
     /// The number of members that request each assignor.
-    assignors: Counts<Str>,
+    pub(super) assignors: Counts<Str>,
     /// The number of members that use the classic protocol.
     pub(super) classic_members: usize,
     /// The number of those that support each protocol.
@@ -47,12 +46,12 @@ pub(crate) struct ConsumerGroup {
     /// The owners of each partition. There is more than one only in the middle of a compacted log.
     pub(super) owners: Counts<Partition>,
     /// The memory of `subscriptions` and `resolved`.
-    subscription_bytes: usize,
+    pub(super) subscription_bytes: usize,
 }
 
 /// Replay.
 impl ConsumerGroup {
-    fn replay_member(&mut self, member_id: &Str, value: ConsumerGroupMemberMetadataValue) {
+    pub(super) fn replay_member(&mut self, member_id: &Str, value: ConsumerGroupMemberMetadataValue) {
         let share = |subscription: Subscription| {
             self.subscriptions
                 .stored(&subscription)
@@ -65,7 +64,7 @@ impl ConsumerGroup {
     }
 
     /// In a compacted log, the current assignment may precede the member's own record.
-    fn replay_current(&mut self, member_id: &Str, current: CurrentAssignment) {
+    pub(super) fn replay_current(&mut self, member_id: &Str, current: CurrentAssignment) {
         let metadata = self.membership.members.get(member_id).map(|member| Arc::clone(&member.metadata));
         self.replace_member(
             member_id,
@@ -74,7 +73,7 @@ impl ConsumerGroup {
     }
 
     /// Adds, changes or removes a member, and updates the indexes by the difference.
-    fn replace_member(&mut self, member_id: &Str, new: Option<Member>) {
+    pub(super) fn replace_member(&mut self, member_id: &Str, new: Option<Member>) {
         let old = match &new {
             Some(member) => self.membership.set_member(member_id, member.clone()),
             None => self.membership.remove_member(member_id),
@@ -131,7 +130,7 @@ impl ConsumerGroup {
         if is_only_subscriber { subscription.bytes() } else { 0 }
     }
 
-    fn replay_regex(&mut self, regex: &Str, value: Option<ConsumerGroupRegularExpressionValue>) {
+    pub(super) fn replay_regex(&mut self, regex: &Str, value: Option<ConsumerGroupRegularExpressionValue>) {
         let old = match value {
             Some(mut value) => {
                 value.topics = sorted(value.topics.iter().map(Str::detached).collect());

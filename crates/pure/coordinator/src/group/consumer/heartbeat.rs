@@ -11,11 +11,11 @@ use super::group::{ConsumerGroup, ConsumerWrite};
 use super::member::{
     CurrentAssignment, Member, MemberMetadata, Partition, Subscription, by_topic, epoch_in, flatten,
 };
-use super::outcome::HeartbeatOutcome;
 use super::{membership, reconcile, regexes, target};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::{STATIC_LEAVE_EPOCH, check_member_epoch};
+use crate::group::request::consumer::HeartbeatOutcome;
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
 

@@ -10,7 +10,7 @@ use ottla_protocol::records::group::{
     ConsumerGroupMemberMetadataValue, GroupRecordValue,
 };
 
-use crate::group::modern::{Footprint, name_bytes};
+use crate::group::memory::{Footprint, name_bytes};
 use crate::group::records;
 
 /// The member epoch with which a member leaves the group.

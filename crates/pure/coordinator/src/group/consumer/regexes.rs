@@ -10,7 +10,7 @@ use ottla_protocol::records::group::{ConsumerGroupRegularExpressionValue, GroupR
 
 use super::group::ConsumerWrite;
 use super::membership;
-use super::resolved_regexes::ResolvedRegexes;
+use crate::group::request::resolved_regexes::ResolvedRegexes;
 use crate::group::timers::TimerKind;
 
 /// The minimum time between two refreshes of a group's expressions, and the time after which a refresh without a result

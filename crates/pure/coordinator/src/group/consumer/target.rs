@@ -6,9 +6,9 @@ use std::sync::Arc;
 use ottla_assignor as assignor;
 use ottla_model::Uuid;
 
-use super::config::Assignor;
 use super::group::ConsumerWrite;
 use super::member::{Partition, sorted};
+use crate::group::config::consumer::Assignor;
 
 /// Writes a new target assignment if the group epoch has risen and the assignment interval has passed. It
 /// omits the paused partitions.

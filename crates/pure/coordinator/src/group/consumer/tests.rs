@@ -19,8 +19,9 @@ use ottla_protocol::records::embedded::{
 };
 
 use super::member::{Partition, by_topic, flatten};
-use super::{ConsumerGroup, ResolvedRegexes, embedded};
+use super::{ConsumerGroup, embedded};
 use crate::group::fixture::{Fixture, GROUP, compacted, config_with, written_by_kafka};
+use crate::group::request::resolved_regexes::ResolvedRegexes;
 use crate::group::{Actions, CoordinatorConfig, Event, Request, Response, records};
 use crate::machine::{ClientContext, Record, StateMachine, Ticket};
 

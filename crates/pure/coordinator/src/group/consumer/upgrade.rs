@@ -7,11 +7,11 @@ use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
-use super::config::MigrationPolicy;
 use super::group::{ConsumerGroup, ConsumerWrite};
 use super::member::{CurrentAssignment, MemberMetadata, Partition, sorted};
 use super::{embedded, membership};
-use crate::group::classic::{ClassicGroup, GroupState};
+use crate::group::classic_state::{ClassicGroup, GroupState};
+use crate::group::config::consumer::MigrationPolicy;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
 use crate::group::modern::ModernGroup;

@@ -9,7 +9,7 @@ use ottla_protocol::api::list_groups::{ListGroupsRequest, ListedGroup};
 use super::deletion::Tombstone;
 use super::{Group, GroupCoordinator};
 use crate::group::body::Body;
-use crate::group::classic::{ClassicGroup, GroupState};
+use crate::group::classic_state::{ClassicGroup, GroupState};
 use crate::group::error::GroupError;
 use crate::group::outbox::Effect;
 use crate::group::request::Response;

@@ -15,7 +15,7 @@ use ottla_protocol::api::offset_delete::{
 use super::deletion::Tombstone;
 use super::{GroupCoordinator, validation};
 use crate::group::body::Body;
-use crate::group::classic::GroupState;
+use crate::group::classic_state::GroupState;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::outbox::Effect;
 use crate::group::records;

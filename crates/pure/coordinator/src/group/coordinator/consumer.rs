@@ -11,9 +11,10 @@ use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest
 use super::GroupCoordinator;
 use super::modern::Lookup;
 use crate::group::body::Modern;
-use crate::group::consumer::{self, ConsumerGroup, ConsumerWrite, ResolvedRegexes};
+use crate::group::consumer::{self, ConsumerGroup, ConsumerWrite};
 use crate::group::error::GroupError;
 use crate::group::request::Response;
+use crate::group::request::resolved_regexes::ResolvedRegexes;
 use crate::machine::{ClientContext, Ticket};
 
 impl GroupCoordinator {

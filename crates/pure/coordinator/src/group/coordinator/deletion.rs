@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 
 use super::GroupCoordinator;
 use crate::group::body::Body;
-use crate::group::classic::GroupState;
+use crate::group::classic_state::GroupState;
 use crate::group::outbox::{DeletionId, Effect, Removal, ReplyId, append_error};
 use crate::group::records;
 use crate::group::request::Response;

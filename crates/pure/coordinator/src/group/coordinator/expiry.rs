@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 use super::deletion::Tombstone;
 use super::{Group, GroupCoordinator};
 use crate::group::body::Body;
-use crate::group::classic::GroupState;
+use crate::group::classic_state::GroupState;
 use crate::group::offsets::{OffsetAndMetadata, Slot};
 use crate::group::outbox::Effect;
 use crate::group::timers::TimerKey;

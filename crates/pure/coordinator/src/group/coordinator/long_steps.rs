@@ -8,9 +8,9 @@ use ottla_protocol::Str;
 
 use super::GroupCoordinator;
 use crate::group::body::Variant;
-use crate::group::modern::Footprint;
+use crate::group::memory::Footprint;
+use crate::group::request::share::ShareOperation;
 use crate::group::request::{Event, Request};
-use crate::group::share::ShareOperation;
 use crate::group::timers::TimerKey;
 use crate::group::{consumer, share, streams};
 use crate::machine::ClientContext;

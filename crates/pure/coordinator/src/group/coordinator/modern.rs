@@ -10,10 +10,12 @@ use ottla_protocol::Str;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern, Variant, with_group};
-use crate::group::classic::{ClassicGroup, GroupState, Join};
+use crate::group::classic::Join;
+use crate::group::classic_state::{ClassicGroup, GroupState};
 use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;
-use crate::group::modern::{Changes, Charge, FollowUp, Write};
+use crate::group::memory::Charge;
+use crate::group::modern::{Changes, FollowUp, Write};
 use crate::group::outbox::{Effect, ReplyId};
 use crate::group::pause::PauseState;
 use crate::group::request::Response;

@@ -20,7 +20,7 @@ use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 
 use super::*;
-use crate::group::classic::GroupState;
+use crate::group::classic_state::GroupState;
 use crate::machine::{Append, ClientContext, ImageUpdate, StateMachine};
 
 const GROUPS: [&str; 3] = ["a", "b", "c"];

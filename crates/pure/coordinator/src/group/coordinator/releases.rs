@@ -8,9 +8,10 @@ use ottla_protocol::Str;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern};
-use crate::group::classic::{GroupState, Join};
+use crate::group::classic::Join;
+use crate::group::classic_state::GroupState;
+use crate::group::cluster::Cluster;
 use crate::group::consumer::ConsumerGroup;
-use crate::group::modern::Cluster;
 use crate::group::pause::{NamedPartition, paused_of};
 
 impl Group {

@@ -7,7 +7,8 @@ use super::GroupCoordinator;
 use super::modern::Lookup;
 use crate::group::body::Modern;
 use crate::group::request::Response;
-use crate::group::share::{self, ShareGroup, ShareOperation, ShareReply};
+use crate::group::request::share::{ShareOperation, ShareReply};
+use crate::group::share::{self, ShareGroup};
 use crate::machine::{ClientContext, Ticket};
 
 impl GroupCoordinator {

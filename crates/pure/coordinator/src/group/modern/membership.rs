@@ -5,9 +5,10 @@ use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupRecordKey;
 
-use super::{Footprint, remove_entry};
+use super::remove_entry;
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
+use crate::group::memory::Footprint;
 
 /// The group epoch and the target assignment epoch of a group without records. Member epoch 0 means "joining".
 const INITIAL_EPOCH: i32 = 1;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ottla_model::Monotonic;
 use ottla_protocol::Str;
 
-use super::Charge;
-use super::cluster::GroupLimits;
+use crate::group::cluster::GroupLimits;
+use crate::group::memory::Charge;
 use crate::group::timers::{Timer, TimerKey, TimerKind, Timers};
 
 /// The timers and cached values of one group.

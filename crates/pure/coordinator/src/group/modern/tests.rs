@@ -10,9 +10,9 @@ use ottla_protocol::api::streams_group_heartbeat::{
 };
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
-use super::GroupMemory;
 use crate::group::fixture::{Fixture, config_with};
 use crate::group::group_type::GroupType::{self, Consumer, Share, Streams};
+use crate::group::memory::GroupMemory;
 use crate::group::{
     CoordinatorConfig, Event, Request, ResolvedRegexes, Response, ShareOperation, ShareReply,
 };

@@ -7,9 +7,11 @@ use ottla_model::{ErrorCode, Millis, Monotonic, Now};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
-use super::cluster::GroupLimits;
-use super::{Cluster, ModernGroup, SoftState};
-use crate::group::classic::{ClassicGroup, Join};
+use super::{ModernGroup, SoftState};
+use crate::group::classic::Join;
+use crate::group::classic_state::ClassicGroup;
+use crate::group::cluster::Cluster;
+use crate::group::cluster::GroupLimits;
 use crate::group::config::CoordinatorConfig;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;

@@ -7,8 +7,8 @@ use ottla_protocol::records::group::GroupRecordValue;
 
 use super::group::{ShareWrite, change_expiry};
 use super::partitions::SharePartitions;
-use super::request::{StartOffsets, StateChange, StateChangeKind};
 use crate::group::error::GroupError;
+use crate::group::request::share::{StartOffsets, StateChange, StateChangeKind};
 
 /// The start offset that lets the partition leader apply `share.auto.offset.reset`.
 const NO_OFFSET: i64 = -1;

@@ -17,7 +17,8 @@ use ottla_protocol::records::group::{
 use super::partitions::{Partitions, SharePartitions, collect, lists};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::{Counts, Footprint, Membership, ModernGroup, Write, name_bytes};
+use crate::group::memory::{Footprint, name_bytes};
+use crate::group::modern::{Counts, Membership, ModernGroup, Write};
 use crate::group::timers::TimerKind;
 
 /// A change of a share group.

@@ -17,10 +17,10 @@ use ottla_protocol::records::group::{
 use super::changes;
 use super::group::{Member, ShareGroup, ShareWrite, metadata_hash, raise_epoch, remove_member};
 use super::partitions::{Partitions, lists};
-use super::request::ShareReply;
 use crate::group::error::{GroupError, is_blank};
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::{check_member_epoch, check_subscription_size};
+use crate::group::request::share::ShareReply;
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
 

@@ -10,7 +10,7 @@ use ottla_protocol::records::group::{
     TopicPartitionsInfo,
 };
 
-use crate::group::modern::Footprint;
+use crate::group::memory::Footprint;
 
 /// Partition indexes by topic id.
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;

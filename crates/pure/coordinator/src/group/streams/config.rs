@@ -4,8 +4,8 @@ use ottla_metadata::group_key;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::LastAssignmentConfig;
 
+use crate::group::cluster::Cluster;
 use crate::group::error::truncated;
-use crate::group::modern::Cluster;
 
 /// The effective `streams.*` configs of one group.
 #[derive(Debug, PartialEq)]

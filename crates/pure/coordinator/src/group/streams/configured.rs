@@ -11,10 +11,10 @@ use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::api::streams_group_heartbeat::Status;
 use ottla_protocol::records::group::{StreamsGroupTopologyValueTopicInfo as TopicInfo, Subtopology};
 
-use super::outcome::StatusCode;
 use super::task::TASKS_MAX;
 use super::topology::{Topology, inputs, internal_topics, sort_as_java_map};
 use crate::group::error::GroupError;
+use crate::group::request::streams::StatusCode;
 
 /// The number of topics that a status names.
 const NAMED_TOPICS_MAX: usize = 3;

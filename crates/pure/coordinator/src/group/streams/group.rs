@@ -1,7 +1,5 @@
 //! The state of a streams group: the replay of its records, and the values that are kept in memory only.
 
-mod modern;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -55,7 +53,7 @@ pub(super) struct Unlogged {
 pub(super) type TaskOffsets = BTreeMap<(Str, i32), i64>;
 
 /// The memory of an entry of [`TaskOffsets`].
-const TASK_OFFSET_BYTES: usize = 64;
+pub(super) const TASK_OFFSET_BYTES: usize = 64;
 
 impl StreamsGroup {
     pub(super) fn topology_key(&self) -> GroupRecordKey {
@@ -67,7 +65,7 @@ impl StreamsGroup {
     }
 
     /// Changes a member, or adds it. In a compacted log, either of a member's records may come first.
-    fn change_member(&mut self, member_id: &Str, change: impl FnOnce(&mut Member)) {
+    pub(super) fn change_member(&mut self, member_id: &Str, change: impl FnOnce(&mut Member)) {
         let old = self.membership.members.get(member_id).cloned().unwrap_or_default();
         let mut new = old.clone();
         change(&mut new);
@@ -75,7 +73,7 @@ impl StreamsGroup {
         self.membership.set_member(member_id, new);
     }
 
-    fn remove_member(&mut self, member_id: &Str) {
+    pub(super) fn remove_member(&mut self, member_id: &Str) {
         let Some(old) = self.membership.remove_member(member_id) else { return };
         self.update_indexes(member_id, &old, &Member::default());
         for offsets in remove_entry(&mut self.unlogged.task_offsets, member_id).into_iter().flatten() {
@@ -108,7 +106,7 @@ impl StreamsGroup {
 }
 
 /// Returns a copy of a record whose strings share one buffer of their own.
-fn detached<M: Message>(value: &M) -> M {
+pub(super) fn detached<M: Message>(value: &M) -> M {
     const INVARIANT: &str = "invariant: a decoded record can be encoded and decoded again";
     let encoded = value.encode_to_bytes(0).expect(INVARIANT);
     M::decode_all(Bytes::copy_from_slice(&encoded), 0).expect(INVARIANT)

@@ -13,11 +13,11 @@ use super::config::StreamsConfig;
 use super::configured::ConfiguredTopology;
 use super::group::{StreamsGroup, StreamsWrite, TaskOffsets};
 use super::member::{Member, MemberMetadata};
-use super::outcome::{StatusCode, StreamsHeartbeatOutcome};
 use super::task::{Task, Tasks, from_lists, to_lists};
 use super::topology::{self, Topology};
 use super::{endpoints, membership, reconcile, target};
 use crate::group::error::GroupError;
+use crate::group::request::streams::{StatusCode, StreamsHeartbeatOutcome};
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
 

@@ -9,7 +9,8 @@ use ottla_protocol::records::group::{
 };
 
 use super::task::{Role, Task, tasks_of, to_lists};
-use crate::group::modern::{Footprint, STATIC_LEAVE_EPOCH, name_bytes};
+use crate::group::memory::{Footprint, name_bytes};
+use crate::group::modern::STATIC_LEAVE_EPOCH;
 
 /// A member's record. The client tags are sorted by key.
 pub(super) type MemberMetadata = StreamsGroupMemberMetadataValue;

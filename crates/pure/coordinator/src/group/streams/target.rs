@@ -10,8 +10,8 @@ use ottla_protocol::api::streams_group_heartbeat::Status;
 use super::config::StreamsConfig;
 use super::configured::ConfiguredTopology;
 use super::group::{StreamsGroup, StreamsWrite};
-use super::outcome::StatusCode;
 use super::task::{Role, Task, Tasks};
+use crate::group::request::streams::StatusCode;
 use crate::group::timers::TimerKind;
 
 /// The name of the group's timer that lets more members join before the first assignment.

@@ -6,7 +6,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::{streams_group_describe, streams_group_heartbeat};
 use ottla_protocol::records::group as records;
 
-use crate::group::modern::Footprint;
+use crate::group::memory::Footprint;
 
 /// The most tasks of a topology. The assignment of a single member must fit into one batch.
 pub(super) const TASKS_MAX: usize = 100_000;

@@ -18,9 +18,10 @@ use ottla_protocol::api::streams_group_heartbeat::{
 use ottla_protocol::records::metadata::ConfigRecord;
 
 use super::task::{Role, Task, Tasks, from_lists, to_lists};
-use super::{StreamsGroup, StreamsHeartbeatOutcome, validate_streams_heartbeat};
+use super::{StreamsGroup, validate_streams_heartbeat};
 use crate::group::fixture::{Fixture, GROUP, config_with};
 use crate::group::modern::ModernGroup;
+use crate::group::request::streams::StreamsHeartbeatOutcome;
 use crate::group::{Request, Response};
 
 const NO_DELAYS: [(&str, &str); 2] =

@@ -9,7 +9,7 @@ use ottla_protocol::records::group::{
     Subtopology, TopicConfig,
 };
 
-use crate::group::modern::{NAME_BYTES, name_bytes};
+use crate::group::memory::{NAME_BYTES, name_bytes};
 use crate::partitioning::java_hash;
 
 /// A topology, with indexes.

@@ -11,7 +11,7 @@ use ottla_protocol::records::group::{
 };
 
 use super::*;
-use crate::group::classic::ClassicGroup;
+use crate::group::classic_state::ClassicGroup;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::ModernGroup;
 use crate::machine::Replayed;

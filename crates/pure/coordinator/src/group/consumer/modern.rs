@@ -10,8 +10,8 @@ use ottla_protocol::records::group::{
     ConsumerGroupTargetAssignmentMemberValueTopicPartition as TargetTopic, GroupRecordKey, GroupRecordValue,
 };
 
-use super::{ConsumerGroup, ConsumerWrite};
-use crate::group::classic::ClassicGroup;
+use super::group::{ConsumerGroup, ConsumerWrite};
+use crate::group::classic_state::ClassicGroup;
 use crate::group::consumer::member::{CurrentAssignment, Member, Partition, by_topic, flatten};
 use crate::group::consumer::{membership, upgrade};
 use crate::group::error::GroupError;

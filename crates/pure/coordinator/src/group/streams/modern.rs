@@ -8,7 +8,7 @@ use ottla_protocol::records::group::{
     GroupRecordKey, GroupRecordValue, StreamsGroupTargetAssignmentMemberValue,
 };
 
-use super::{StreamsGroup, StreamsWrite, TASK_OFFSET_BYTES, Unlogged, detached};
+use super::group::{StreamsGroup, StreamsWrite, TASK_OFFSET_BYTES, Unlogged, detached};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::{Committer, Counts, Membership, ModernGroup, StaticMembers};

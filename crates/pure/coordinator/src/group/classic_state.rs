@@ -1,4 +1,6 @@
-//! The state of a classic group and its members. The request handlers are in the sibling modules.
+//! The state of a classic group and its members. The request handlers are in `classic`.
+
+mod subscription;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +11,6 @@ use ottla_model::{ErrorCode, Millis, Monotonic};
 use ottla_protocol::Str;
 use ottla_protocol::api::join_group::JoinGroupResponseMember;
 
-use super::subscription;
 use crate::group::timers::{Timer, TimerKey, Timers};
 use crate::machine::Ticket;
 
@@ -305,7 +306,7 @@ impl ClassicGroup {
             && protocols.iter().any(|protocol| self.is_common(&protocol.name))
     }
 
-    pub(super) fn is_common(&self, protocol: &Str) -> bool {
+    pub(crate) fn is_common(&self, protocol: &Str) -> bool {
         self.offers.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
@@ -412,6 +413,6 @@ impl ClassicGroup {
     }
 }
 
-pub(super) fn session_key(group: &Str, member: &Str) -> TimerKey {
+pub(crate) fn session_key(group: &Str, member: &Str) -> TimerKey {
     TimerKey::Session { group: group.clone(), member: member.clone() }
 }

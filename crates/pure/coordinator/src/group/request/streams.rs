@@ -42,7 +42,7 @@ impl From<GroupError> for StreamsHeartbeatOutcome {
 
 /// A condition that a successful heartbeat reports.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum StatusCode {
+pub(crate) enum StatusCode {
     StaleTopology = 0,
     MissingSourceTopics = 1,
     IncorrectlyPartitionedTopics = 2,

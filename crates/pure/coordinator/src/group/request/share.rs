@@ -48,7 +48,7 @@ pub struct StateChange {
     /// Never empty. A deletion ignores the offsets.
     pub topics: StartOffsets,
     /// The time from which the change is considered lost, and another one may begin.
-    pub(super) expires: Monotonic,
+    pub(crate) expires: Monotonic,
 }
 
 /// The request that a [`StateChange`] needs.

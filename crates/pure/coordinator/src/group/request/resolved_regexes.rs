@@ -9,9 +9,9 @@ use ottla_protocol::Str;
 #[derive(Debug)]
 pub struct ResolvedRegexes {
     /// The offset of the image whose topics were matched.
-    pub(super) version: Offset,
+    pub(crate) version: Offset,
     /// Each expression with its sorted topics.
-    pub(super) topics: Vec<(Str, Vec<Str>)>,
+    pub(crate) topics: Vec<(Str, Vec<Str>)>,
 }
 
 impl ResolvedRegexes {
