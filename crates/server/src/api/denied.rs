@@ -17,6 +17,7 @@ use super::context::RequestContext;
 use super::handlers::cluster::decisions;
 use super::handlers::configs::alter_client_quotas;
 use super::handlers::security::alter_user_scram_credentials as scram;
+use super::handlers::shared::controller::Failure;
 use super::response::{EncodedResponse, IntoReply, Rejected};
 use super::stages;
 
@@ -68,7 +69,7 @@ pub fn respond(
 /// Repeats the error for each partition, because the Java client counts the results.
 fn failed_reassignments(
     request: AlterPartitionReassignmentsRequest,
-    (error_code, error_message): decisions::Failure,
+    (error_code, error_message): Failure,
 ) -> AlterPartitionReassignmentsResponse {
     let responses = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| ReassignablePartitionResponse {

@@ -2,6 +2,7 @@
 
 pub mod broker_support;
 pub mod config_access;
+pub mod controller;
 pub mod groups;
 pub mod leaders;
 pub mod lent_rights;

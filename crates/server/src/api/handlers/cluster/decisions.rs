@@ -2,7 +2,6 @@
 //! reason in its error code and, if it has the field, its error message.
 
 use ottla_model::ErrorCode;
-use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::api::alter_partition_reassignments::{
@@ -27,23 +26,9 @@ use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeatures
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::handlers::shared::controller::{Failure, within};
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::roles::Node;
-
-/// The error code and message of a request that the controller has not processed.
-pub type Failure = (i16, Option<Str>);
-
-/// Runs a controller request that has a timeout. A negative timeout has already expired, so nothing is changed.
-pub async fn within<R>(
-    timeout_ms: i32,
-    decision: impl Future<Output = Result<R, ControllerError>>,
-) -> Result<R, Failure> {
-    if timeout_ms < 0 {
-        let message = Str::from(format!("The request's timeout of {timeout_ms} ms is negative."));
-        return Err((ErrorCode::RequestTimedOut.code(), Some(message)));
-    }
-    decision.await.map_err(|error| (error.error_code().code(), Some(Str::from(error.to_string()))))
-}
 
 /// Runs a controller request that changes ACLs, unless the node has no authorizer.
 pub async fn with_authorizer<R>(

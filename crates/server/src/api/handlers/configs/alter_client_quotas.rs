@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::api::audit;
 use crate::api::context::RequestContext;
-use crate::api::handlers::cluster::decisions::Failure;
+use crate::api::handlers::shared::controller::Failure;
 use crate::controller::ControllerHandle;
 use crate::quotas::resolve;
 

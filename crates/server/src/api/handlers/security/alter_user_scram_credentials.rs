@@ -10,7 +10,7 @@ use ottla_protocol::api::alter_user_scram_credentials::{
 
 use crate::api::audit;
 use crate::api::context::RequestContext;
-use crate::api::handlers::cluster::decisions::{Failure, within};
+use crate::api::handlers::shared::controller::{Failure, within};
 use crate::controller::ControllerHandle;
 
 pub async fn handle(

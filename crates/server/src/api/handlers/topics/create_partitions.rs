@@ -13,7 +13,7 @@ use ottla_protocol::api::create_partitions::{
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::cluster::decisions::within;
+use crate::api::handlers::shared::controller::within;
 use crate::api::handlers::shared::repeats;
 use crate::api::mutation_quota;
 use crate::roles::Node;

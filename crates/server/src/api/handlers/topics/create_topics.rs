@@ -14,7 +14,7 @@ use ottla_protocol::{ApiKey, Message, Str};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::cluster::decisions::within;
+use crate::api::handlers::shared::controller::within;
 use crate::api::handlers::shared::{broker_support, config_access, repeats};
 use crate::api::{forwarding, mutation_quota};
 use crate::broker::Broker;

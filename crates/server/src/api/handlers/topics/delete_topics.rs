@@ -10,7 +10,7 @@ use ottla_protocol::api::delete_topics::{
 
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
-use crate::api::handlers::cluster::decisions::within;
+use crate::api::handlers::shared::controller::within;
 use crate::api::handlers::shared::repeats;
 use crate::api::{audit, mutation_quota};
 use crate::roles::Node;
