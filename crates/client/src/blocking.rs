@@ -5,12 +5,11 @@
 
 mod admin;
 mod consumer;
-mod executor;
 mod producer;
 mod share_consumer;
 
+pub use crate::executor::block_on;
 pub use admin::Admin;
 pub use consumer::Consumer;
-pub use executor::block_on;
 pub use producer::Producer;
 pub use share_consumer::ShareConsumer;

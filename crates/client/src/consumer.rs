@@ -46,11 +46,11 @@ pub use self::transactional::GroupMetadata;
 use crate::client::{Client, random_member_id};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
+pub use crate::position::Position;
 use crate::state::fetched::Fetched;
 pub use crate::state::fetched::{ConsumerRecord, EncodedBatch, RecordBatch, RecordRef, RecordRefs};
 use crate::state::membership::Membership;
 use crate::state::modern_membership::ModernMembership;
-pub use crate::state::positions::Position;
 pub use crate::state::reset_policy::{OffsetSpec, ResetPolicy};
 pub use crate::state::share::acknowledgements::{Acknowledgement, AcknowledgementResult};
 

@@ -7,7 +7,7 @@ use ottla_model::{ErrorCode, Offset, TopicPartition};
 use ottla_protocol::ApiKey;
 
 use crate::config::ConfigError;
-use crate::state::positions::Position;
+use crate::position::Position;
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -22,6 +22,8 @@ pub mod client;
 pub mod config;
 pub mod consumer;
 mod error;
+mod executor;
+mod position;
 pub mod producer;
 mod record;
 mod state;

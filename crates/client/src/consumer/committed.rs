@@ -2,7 +2,7 @@
 
 use ottla_model::{LeaderEpoch, Offset};
 
-use crate::state::positions::Position;
+use crate::position::Position;
 
 /// A committed offset with its leader epoch and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -12,7 +12,7 @@ use super::command::Command;
 use super::committed::Committed;
 use super::shared::{Shared, check_assigned, check_offset};
 use crate::error::Result;
-use crate::state::positions::Position;
+use crate::position::Position;
 use crate::state::reset_policy::OffsetSpec;
 
 /// Callbacks that run when the group assigns or revokes partitions. Install a listener with

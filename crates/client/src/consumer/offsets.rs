@@ -28,7 +28,8 @@ use super::fetcher::start_fetchers;
 use super::shared::{Identity, Shared, denial};
 use crate::client::{CallOptions, CoordinatorKey, OFFSETS_BY_NAME_MAX, Portable, Target};
 use crate::error::{Error, Result};
-use crate::state::positions::{Due, Position, PositionError};
+use crate::position::Position;
+use crate::state::positions::{Due, PositionError};
 use crate::state::reset_policy::OffsetSpec;
 
 /// The result of an offset lookup.

@@ -20,8 +20,8 @@ use ottla_record::{Batch, BatchError, BatchHeader, Codec, RecordView, TimestampT
 
 pub use self::encoded::EncodedBatch;
 use super::buffers::Buffers;
-use super::positions::Position;
 use crate::error::{Error, Result};
+use crate::position::Position;
 
 /// Consecutive records of one partition: all or part of a fetched batch, decompressed. Clones share the buffer.
 #[derive(Clone, Debug)]
