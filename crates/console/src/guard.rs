@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use crate::config::Identity;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::history::sampling;
+use crate::sampling;
 use crate::ui::page::{Page, Section};
 use crate::ui::url::Url;
 use crate::visit::{Cookies, Outcome, Params, Reply, Visit};

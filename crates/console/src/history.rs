@@ -1,7 +1,6 @@
 //! The samples behind the charts. A session takes them as a client, so they show only what its user may see.
 
 pub mod sample;
-pub mod sampling;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,14 +9,12 @@ use tokio::time::Instant;
 
 pub use self::sample::Subject;
 use crate::health::Checked;
+use crate::ui::chart::Point;
 
 /// The most samples of one series.
 pub const POINTS_MAX: usize = 360;
 /// The most series. Viewing another one replaces the one that was not viewed for the longest time.
 pub const SERIES_MAX: usize = 1000;
-
-/// A time in milliseconds since the epoch, and a value. The value is `None` if the sample was incomplete.
-pub type Point = (i64, Option<f64>);
 
 #[derive(Default)]
 pub struct Series {
@@ -51,7 +48,7 @@ impl History {
     }
 
     /// Adds the values of one sample. Every other series gets a gap.
-    fn record(&mut self, time_ms: i64, values: HashMap<Subject, f64>) {
+    pub(crate) fn record(&mut self, time_ms: i64, values: HashMap<Subject, f64>) {
         let rate = |(subject, rate): (&Subject, &f64)| match subject {
             Subject::Topic(name) => Some((name.clone(), *rate)),
             _ => None,

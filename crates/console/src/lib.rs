@@ -8,22 +8,25 @@
 //! | `routes` | one row per path: its access rule and its handler |
 //! | `guard` | the checks before every handler: host, session, CSRF token and read-only mode |
 //! | `pages`, `records` | the handlers |
-//! | `ui` | the parts of a page. Their templates escape all text, and no handler writes HTML |
+//! | `controls`, `layout` | the forms, the tables and the frame of a page, which depend on the visit |
+//! | `ui` | the other parts of a page. Their templates escape all text, and no handler writes HTML |
 //! | `console` | the shared state, and the budgets of memory and processor time |
 //! | `registry` | the calls to the schema registry |
 //! | `health` | the health check behind every page |
-//! | `session`, `history` | one client per login, and the samples that it takes for the charts |
+//! | `session`, `history`, `sampling` | one client per login, and the samples that it takes for the charts |
 
 #![warn(missing_docs)]
 
 mod assets;
 mod config;
 mod console;
+mod controls;
 mod failure;
 mod fingerprint;
 mod guard;
 mod health;
 mod history;
+mod layout;
 mod live;
 mod load;
 mod login;
@@ -31,6 +34,7 @@ mod pages;
 mod records;
 mod registry;
 mod routes;
+mod sampling;
 mod session;
 mod ui;
 mod visit;

@@ -6,13 +6,13 @@ use ottla_client::admin::{AclBinding, AclFilter, Operation, PatternType, Permiss
 use ottla_model::ErrorCode;
 
 use super::propagation::settle;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Actions, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{ACLS, Button, Page};
-use crate::ui::table::Column::{Actions, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Params, Reply, Visit};
 

@@ -6,12 +6,12 @@ use ottla_balancer::{BalancerConfig, BrokerLoad, Mode, Move, MoveProgress, Plan,
 use ottla_model::{NodeId, TopicPartition};
 
 use super::brokers::{self, Marks};
+use crate::controls::table::Column::{Actions, Id, Number, Text};
+use crate::controls::table::{List, Table};
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Figures, Notice};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::page::{BALANCER, Button, Page};
-use crate::ui::table::Column::{Actions, Id, Number, Text};
-use crate::ui::table::{List, Table};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

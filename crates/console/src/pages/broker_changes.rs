@@ -11,10 +11,10 @@ use ottla_model::NodeId;
 
 use super::balancer;
 use super::brokers::{Marks, id_of, subpage};
+use crate::controls::form::Form;
 use crate::failure::Failure;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::Form;
 use crate::ui::page::Button;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};

@@ -13,12 +13,12 @@ use ottla_client::admin::{ConfigResourceType, LogDir, Resource};
 use ottla_model::NodeId;
 
 use super::{configs, remote_replication};
+use crate::controls::table::Column::{self, Id, Number, Text};
+use crate::controls::table::{List, Table};
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::page::{BROKERS, Button, Page};
-use crate::ui::table::Column::{self, Id, Number, Text};
-use crate::ui::table::{List, Table};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

@@ -6,11 +6,11 @@ use ottla_admin::health::Health;
 use ottla_admin::load::{Grouping, Top};
 
 use super::{clients, load_notes};
+use crate::controls::table::Column::{Number, Text};
+use crate::controls::table::Table;
 use crate::load::is_unsupported;
 use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::table::Column::{Number, Text};
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::Visit;
 

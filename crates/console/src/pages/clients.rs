@@ -4,12 +4,12 @@ use ottla_admin::load::{ClientRow, Grouping};
 use ottla_admin::units;
 
 use super::load_notes;
+use crate::controls::table::Column::{self, Actions, Id, Number, Text};
+use crate::controls::table::{List, Table};
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Notes, Notice};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::page::{CLIENTS, Page};
-use crate::ui::table::Column::{self, Actions, Id, Number, Text};
-use crate::ui::table::{List, Table};
 use crate::ui::text;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};

@@ -8,14 +8,14 @@ use ottla_admin::{quantity, units};
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
 use super::propagation::settle;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Actions, Text};
+use crate::controls::table::{List, Table};
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Key, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::Page;
-use crate::ui::table::Column::{Actions, Text};
-use crate::ui::table::{List, Table};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

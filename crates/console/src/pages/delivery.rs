@@ -3,8 +3,8 @@
 use ottla_admin::delivery::{self, Timing, Waiting};
 use ottla_admin::units;
 
+use crate::controls::table::Column;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::table::Column;
 use crate::visit::Visit;
 
 /// The columns of [`waiting`].

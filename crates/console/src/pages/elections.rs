@@ -9,14 +9,14 @@ use super::balancer;
 use super::propagation::settle;
 use super::selection::{REVIEWED_MAX, count_done, partitions, partitions_field};
 use super::topic::{Topic, replicas};
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Id, Text};
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{BROKERS, Page};
-use crate::ui::table::Column::{Id, Text};
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

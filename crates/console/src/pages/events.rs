@@ -5,11 +5,11 @@ use ottla_admin::load::{self, Event};
 use ottla_admin::units;
 
 use super::load_notes;
+use crate::controls::table::Column::{Id, Text};
+use crate::controls::table::List;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::page::{EVENTS, Page};
-use crate::ui::table::Column::{Id, Text};
-use crate::ui::table::List;
 use crate::ui::text;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};

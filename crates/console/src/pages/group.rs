@@ -13,15 +13,16 @@ use ottla_model::{ErrorCode, TopicPartition};
 use tokio::time::timeout;
 
 use super::{delivery, groups, lag};
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
-use crate::history::{Subject, sampling};
+use crate::history::Subject;
+use crate::sampling;
 use crate::session::Session;
 use crate::ui::blocks::{Empty, Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{Button, GROUPS, Page};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

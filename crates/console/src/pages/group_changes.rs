@@ -12,14 +12,14 @@ use ottla_model::TopicPartition;
 use super::group::find;
 use super::groups;
 use super::live_reset::{self, Pausing};
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{GROUPS, Page};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

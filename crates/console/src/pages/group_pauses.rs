@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::group::find;
 use super::group_changes::subpage;
 use super::live_reset;
+use crate::controls::form::{Field, Form};
 use crate::failure::Failure;
-use crate::ui::form::{Field, Form};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

@@ -8,11 +8,11 @@ use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_client::admin::{GroupListing, GroupType, OffsetSpec};
 
 use super::lag;
+use crate::controls::table::Column::{self, Number, Text};
+use crate::controls::table::List;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key};
 use crate::ui::page::{GROUPS, Page};
-use crate::ui::table::Column::{self, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

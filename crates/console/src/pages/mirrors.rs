@@ -8,12 +8,12 @@ use ottla_mirror::configs::{BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID};
 use ottla_mirror::status::Finding;
 use ottla_mirror::{Mirror, MirrorState, some_of};
 
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::page::{MIRRORS, Page};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

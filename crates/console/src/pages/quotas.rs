@@ -6,14 +6,14 @@ use ottla_admin::{quantity, units};
 use ottla_client::admin::QuotaEntity;
 
 use super::propagation::settle;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Actions, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Button, Page, QUOTAS};
-use crate::ui::table::Column::{Actions, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

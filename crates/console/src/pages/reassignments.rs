@@ -9,13 +9,13 @@ use ottla_client::admin::ReplicationFactorChange;
 use ottla_model::TopicPartition;
 
 use super::topic::Topic;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Actions, Id, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Button, Page, REASSIGNMENTS};
-use crate::ui::table::Column::{Actions, Id, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

@@ -8,11 +8,11 @@ use ottla_model::{Offset, TopicPartition};
 
 use super::selection::{REVIEWED_MAX, count_done, partitions, partitions_field, words};
 use super::topic::Topic;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Id, Number};
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::ui::cell::Cell;
-use crate::ui::form::{Field, Form};
-use crate::ui::table::Column::{Id, Number};
-use crate::ui::table::Table;
 use crate::visit::{Outcome, Reply, Visit};
 
 /// The most partitions of one deletion. Their offsets must fit into a field.

@@ -4,9 +4,9 @@ use ottla_admin::load::Reports;
 use ottla_client::metadata::Metadata;
 use ottla_client::protocol::api::diagnose::DiagnoseRequest;
 
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::Table;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::Visit;
 

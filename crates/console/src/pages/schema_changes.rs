@@ -10,10 +10,10 @@ use ottla_schemas::limits::SUBJECT_BYTES_MAX;
 use ottla_schemas::store::{Definition, Normalize, Reference, Subject};
 
 use super::schemas::{compared, url};
+use crate::controls::form::{Field, Form};
 use crate::failure::Failure;
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::code::{Code, Difference};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, SCHEMAS};
 use crate::visit::{Outcome, Params, Reply, Visit};
 

@@ -5,15 +5,15 @@ use ottla_admin::units;
 use ottla_schemas::SchemaKey;
 use ottla_schemas::store::{Definition, Deleted, Selector, Subject};
 
+use crate::controls::form::Field;
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::{List, Table};
 use crate::failure::Failure;
 use crate::registry;
 use crate::ui::blocks::{Empty, Figures};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::code::{Code, Difference};
-use crate::ui::form::Field;
 use crate::ui::page::{Button, Page, SCHEMAS};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::{List, Table};
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

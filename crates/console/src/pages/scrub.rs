@@ -9,13 +9,13 @@ use ottla_model::NodeId;
 use super::selection::{partitions, partitions_field};
 use super::topic::Topic;
 use super::{balancer, load_notes};
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{BROKERS, Button, Page};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

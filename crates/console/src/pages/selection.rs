@@ -5,8 +5,8 @@ use ottla_client::admin::PartitionResults;
 use ottla_client::metadata::TopicMetadata;
 use ottla_model::TopicPartition;
 
+use crate::controls::form::Field;
 use crate::failure::Failure;
-use crate::ui::form::Field;
 use crate::visit::Visit;
 
 /// The most partitions that a review lists.

@@ -15,14 +15,14 @@ use super::balancer;
 use super::selection::{REVIEWED_MAX, count_done, partitions, partitions_field, words};
 use super::topic::Topic;
 use super::topics;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Number, Text};
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, REASSIGNMENTS};
-use crate::ui::table::Column::{Number, Text};
-use crate::ui::table::Table;
 use crate::visit::{Outcome, Reply, Visit};
 
 const TOPICS_MAX: usize = 100;

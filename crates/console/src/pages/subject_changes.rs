@@ -7,10 +7,10 @@ use serde_json::{Map, Value};
 
 use super::schema_changes::own_client;
 use super::schemas::url;
+use crate::controls::form::{Field, Form};
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::cell::Cell;
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, SCHEMAS};
 use crate::visit::{Outcome, Reply, Visit};
 

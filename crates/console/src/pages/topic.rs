@@ -15,16 +15,17 @@ use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 
 use super::topics::{self, Usage};
 use super::{delivery, groups, mirrors};
+use crate::controls::table::Column::{Actions, Id, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::health;
-use crate::history::{Subject, sampling};
+use crate::history::Subject;
+use crate::sampling;
 use crate::session::Session;
 use crate::ui::blocks::{Empty, Figures};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{Button, Page, TOPICS};
-use crate::ui::table::Column::{Actions, Id, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

@@ -10,13 +10,13 @@ use super::configs::{check, config_value, with_risks};
 use super::propagation::settle;
 use super::topic::Topic;
 use super::topics::Usage;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::Text;
+use crate::controls::table::Table;
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::ui::cell::Cell;
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, TOPICS};
-use crate::ui::table::Column::Text;
-use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Params, Reply, Visit};
 

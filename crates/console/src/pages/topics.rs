@@ -12,11 +12,11 @@ use ottla_admin::units;
 use ottla_client::admin::{GroupListing, OffsetSpec};
 use ottla_client::metadata::{Metadata, TopicMetadata};
 
+use crate::controls::table::Column::{self, Number, Text};
+use crate::controls::table::List;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::page::{Button, Page, TOPICS};
-use crate::ui::table::Column::{self, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 

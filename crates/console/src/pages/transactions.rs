@@ -8,13 +8,13 @@ use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
 use ottla_client::admin::{TransactionDescription, TransactionFilter};
 
+use crate::controls::form::Form;
+use crate::controls::table::Column::{Id, Number, Text};
+use crate::controls::table::List;
 use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::{Empty, Figures};
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::Form;
 use crate::ui::page::{Button, Page, TRANSACTIONS};
-use crate::ui::table::Column::{Id, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

@@ -3,13 +3,13 @@
 use ottla_auth::ScramMechanism;
 
 use super::propagation::settle;
+use crate::controls::form::{Field, Form};
+use crate::controls::table::Column::{Actions, Number, Text};
+use crate::controls::table::List;
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::ui::page::{Button, Page, USERS};
-use crate::ui::table::Column::{Actions, Number, Text};
-use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

@@ -13,12 +13,12 @@ use super::query::{Origin, Query, format_cursor};
 use super::scan::{self, Budget, Found};
 use super::view::{Format, View};
 use super::withheld;
+use crate::controls::form::Field;
+use crate::controls::table::ROWS_PER_PAGE;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::Field;
-use crate::ui::table::ROWS_PER_PAGE;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 

@@ -12,11 +12,11 @@ use ottla_schemas::store::{Deleted, Subject};
 use tokio::time::timeout;
 
 use super::draft::{BASE64, Draft};
+use crate::controls::form::{Field, Form};
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::Tone;
-use crate::ui::form::{Field, Form};
 use crate::visit::{Outcome, Params, Reply, Visit};
 
 /// The most bytes of one record. The topic's `max.message.bytes` applies too.

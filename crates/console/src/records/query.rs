@@ -12,9 +12,9 @@ use ottla_registry_client::RegistryError;
 
 use super::columns::COLUMNS_MAX;
 use super::view::integer;
+use crate::controls::form::Field;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
-use crate::ui::form::Field;
 use crate::visit::Params;
 
 /// The most partitions that are read together. Their offsets must fit into a URL.

@@ -19,13 +19,13 @@ use super::produce::producer;
 use super::query::{Cursor, Origin, Query, format_cursor};
 use super::scan::{self, Budget, Limit};
 use super::withheld;
+use crate::controls::form::{Field, Form};
 use crate::failure::Failure;
 use crate::fingerprint::Fingerprint;
 use crate::pages::delivery;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
-use crate::ui::form::{Field, Form};
 use crate::visit::{Outcome, Reply, Visit};
 
 const RECORDS_DEFAULT: usize = 1000;

@@ -6,7 +6,8 @@ use askama::Template;
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
 
-use crate::history::Point;
+/// A time in milliseconds since the epoch, and a value. The value is `None` if the sample was incomplete.
+pub type Point = (i64, Option<f64>);
 
 /// The size of the plot in its own coordinates.
 const WIDTH: f64 = 600.0;

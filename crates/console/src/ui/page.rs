@@ -1,7 +1,5 @@
 //! A whole page: the navigation, a heading with buttons and tabs, and the blocks below it.
 
-mod layout;
-
 use askama::Template;
 use axum::http::StatusCode;
 
@@ -11,10 +9,10 @@ use super::cell::Cell;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Section {
     /// The heading that precedes this entry, if it starts a group.
-    group: &'static str,
-    label: &'static str,
-    path: &'static str,
-    icon: &'static str,
+    pub(crate) group: &'static str,
+    pub(crate) label: &'static str,
+    pub(crate) path: &'static str,
+    pub(crate) icon: &'static str,
 }
 
 const fn section(
@@ -40,7 +38,7 @@ pub const EVENTS: Section = section("", "Events", "/events", "events");
 pub const ACLS: Section = section("Security", "ACLs", "/acls", "lock");
 pub const USERS: Section = section("", "Users", "/users", "user");
 pub const QUOTAS: Section = section("", "Quotas", "/quotas", "quotas");
-const SECTIONS: [Section; 14] = [
+pub(crate) const SECTIONS: [Section; 14] = [
     OVERVIEW,
     TOPICS,
     SCHEMAS,
@@ -76,25 +74,25 @@ pub enum Button {
     Danger,
 }
 
-struct Link {
-    label: String,
-    href: String,
-    class: &'static str,
+pub(crate) struct Link {
+    pub(crate) label: String,
+    pub(crate) href: String,
+    pub(crate) class: &'static str,
 }
 
 pub struct Page {
     pub status: StatusCode,
     /// `None` for a page without navigation.
-    section: Option<Section>,
-    title: String,
-    has_heading: bool,
-    crumbs: Vec<Link>,
-    summary: Vec<Cell>,
-    buttons: Vec<(Button, Link)>,
-    tabs: Vec<Link>,
+    pub(crate) section: Option<Section>,
+    pub(crate) title: String,
+    pub(crate) has_heading: bool,
+    pub(crate) crumbs: Vec<Link>,
+    pub(crate) summary: Vec<Cell>,
+    pub(crate) buttons: Vec<(Button, Link)>,
+    pub(crate) tabs: Vec<Link>,
     /// Rendered templates.
-    blocks: Vec<String>,
-    is_live: bool,
+    pub(crate) blocks: Vec<String>,
+    pub(crate) is_live: bool,
 }
 
 impl Page {

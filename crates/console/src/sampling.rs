@@ -8,10 +8,10 @@ use futures_util::future::join;
 use ottla_admin::utc::Timestamp;
 use tokio::time::sleep;
 
-use super::Point;
-use super::sample::{Sample, Subject};
 use crate::console::Console;
+use crate::history::sample::{Sample, Subject};
 use crate::session::Session;
+use crate::ui::chart::Point;
 
 /// The pause after a sample for each partition and each group, so that large clusters are sampled less often.
 const PAUSE_PER_ITEM: Duration = Duration::from_millis(1);

@@ -2,8 +2,8 @@
 
 use askama::Template;
 
-use super::{Button, Link, OVERVIEW, Page, SECTIONS, Section};
 use crate::ui::blocks::Notice;
+use crate::ui::page::{Button, Link, OVERVIEW, Page, SECTIONS, Section};
 use crate::visit::Visit;
 use crate::{assets, health};
 

@@ -2,10 +2,10 @@
 
 use askama::Template;
 
-use super::blocks::Notice;
-use super::cell::{Cell, Tone};
-use super::page::Page;
 use super::table::Table;
+use crate::ui::blocks::Notice;
+use crate::ui::cell::{Cell, Tone};
+use crate::ui::page::Page;
 use crate::visit::{Outcome, Visit};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

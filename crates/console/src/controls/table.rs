@@ -3,9 +3,9 @@
 use askama::Template;
 use ottla_admin::units;
 
-use super::blocks::Empty;
-use super::cell::{Cell, Key};
-use super::url::Url;
+use crate::ui::blocks::Empty;
+use crate::ui::cell::{Cell, Key};
+use crate::ui::url::Url;
 use crate::visit::Visit;
 
 /// The rows of one page of a list.
