@@ -17,6 +17,7 @@ pub mod browser;
 pub mod cluster;
 pub mod container;
 pub mod disk;
+pub mod kdc;
 pub mod kubernetes;
 pub mod load;
 pub mod mask;

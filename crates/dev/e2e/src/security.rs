@@ -2,7 +2,6 @@
 //! stores and a JAAS file. Apache Kafka and Ottla start from the same files.
 
 pub mod identity_provider;
-pub mod kdc;
 pub mod pki;
 
 use std::collections::BTreeMap;

@@ -23,8 +23,8 @@ use self::harness::Harness;
 use self::outcome::{Attempt, ClusterType, Method};
 use self::store::{Plan, Store};
 use self::verdict::Verdict;
-use crate::ci::prerequisite::APACHE_TESTS;
 use crate::command::{self, cargo};
+use crate::prerequisite::APACHE_TESTS;
 
 /// Most tests wait for timeouts, so more workers than cores can run.
 const WORKERS_PER_CORE: usize = 3;

@@ -5,7 +5,6 @@
 
 mod cargo_users;
 mod parts;
-pub mod prerequisite;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -140,8 +139,8 @@ fn run_part(part: &Part) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use super::prerequisite::Prerequisite::{Probe, Program};
     use super::*;
+    use crate::prerequisite::Prerequisite::{Probe, Program};
 
     const PASSING: Part =
         Part { name: "passing", tiers: Tiers::Standard, needs: &[], is_background: false, run: || Ok(()) };

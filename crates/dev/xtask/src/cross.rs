@@ -11,8 +11,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 
-use crate::ci::prerequisite::Prerequisite::{self, Probe, Program};
 use crate::command::{self, cargo};
+use crate::prerequisite::Prerequisite::{self, Probe, Program};
 
 const TOOLCHAIN: [&str; 4] =
     ["rust=1.96.0", "rust-src=1.96.0", "rust-std-aarch64-apple-darwin=1.96.0", "zig=0.15.2"];

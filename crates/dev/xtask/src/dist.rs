@@ -24,8 +24,8 @@ use clap::ValueEnum;
 use self::binary::Binary;
 use self::contents::Contents;
 use self::tree::{Tree, gzip, sha256};
-use crate::ci::prerequisite::{IMAGE, Prerequisite};
 use crate::command;
+use crate::prerequisite::{IMAGE, Prerequisite};
 
 /// The limit on a package for pip or npm. It leaves room below those of their registries.
 const REGISTRY_BYTES_MAX: usize = 50_000_000;

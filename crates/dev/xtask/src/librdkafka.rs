@@ -3,8 +3,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::ci::prerequisite::LIBRDKAFKA;
 use crate::command::{self, cargo};
+use crate::prerequisite::LIBRDKAFKA;
 
 #[derive(clap::Args)]
 pub struct Args {

@@ -12,6 +12,7 @@ mod faults;
 mod fuzz;
 mod golden;
 mod librdkafka;
+mod prerequisite;
 mod schemas;
 mod sim;
 mod slowest;

@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 use self::Section::{Faults, Kafka, Packages};
 use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
-use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{
+use crate::command::{self, cargo, run};
+use crate::prerequisite::Prerequisite::{self, Probe, Program};
+use crate::prerequisite::{
     APACHE_TESTS, CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, KUBERNETES, LIMITS, OBJECT_STORES,
     PACKAGES, PROMETHEUS, ROOT,
 };
-use crate::command::{self, cargo, run};
 use crate::{apache_tests, e2e, fuzz, schemas, sim, tidy};
 
 /// The commits whose public API must keep working.

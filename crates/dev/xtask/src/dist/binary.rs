@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::ci::prerequisite::Prerequisite::{self, Program};
 use crate::command::{self, cargo};
+use crate::prerequisite::Prerequisite::{self, Program};
 
 pub const NEEDS: &[Prerequisite] = &[Program("cc"), Program("strip"), Program("ldd")];
 

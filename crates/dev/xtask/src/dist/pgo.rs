@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::binary::{build_static, rustc_version};
 use super::{training, tree};
-use crate::ci::prerequisite::Prerequisite;
 use crate::command;
+use crate::prerequisite::Prerequisite;
 
 /// Returns the path of the optimised static binary.
 pub fn build(profdata: &Path, scratch: &Path) -> Result<PathBuf> {

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use ottla_e2e::kdc::{Kdc, REALM};
 use ottla_e2e::node::{Implementation, Node};
-use ottla_e2e::security::kdc::{Kdc, REALM};
 use ottla_e2e::security::pki::StoreType;
 use ottla_e2e::security::{Configs, Protocol, Security, configs, listener_properties, properties};
 use ottla_e2e::{artifacts, wire};

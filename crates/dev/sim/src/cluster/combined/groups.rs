@@ -9,10 +9,8 @@
 pub mod audit;
 mod classic;
 mod consumer;
-pub mod deliveries;
 mod modern;
 mod operator;
-pub mod ownership;
 mod requests;
 mod share_consumer;
 

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::balancer::SharedLog;
 use super::configs::OFFSET_EXPIRY_MS;
-use super::groups::deliveries::Deliveries;
-use super::groups::ownership::{ConsumerStatus, Ownership};
+use super::deliveries::Deliveries;
 use super::harms::{Harms, Replaced};
 use super::manifests::Manifests;
+use super::ownership::{ConsumerStatus, Ownership};
 use super::plan::{Part, Plan};
 use crate::cluster::allowances::Allowance;
 use crate::cluster::batches::Fetched;

@@ -18,8 +18,8 @@ use ottla_protocol::api::describe_share_group_offsets::{
 use ottla_record::Batches;
 
 use super::consumer::fetch_offset;
-use super::deliveries::{Logged, STATE_TOPICS, SharePartition};
 use super::{COMMITTED_QUEUE, MIGRATING_GROUP, MODERN_GROUP, QUEUES, SLOTS, TOPICS};
+use crate::cluster::combined::deliveries::{Logged, STATE_TOPICS, SharePartition};
 
 use crate::cluster::batches::{Outcome, read};
 use crate::cluster::combined::plan::Part;

@@ -14,10 +14,10 @@ use ottla_protocol::api::offset_fetch::{
 
 use crate::cluster::findings::Event;
 
-use super::ownership::{Committer, ConsumerStatus, Grant, MemberName, TenureNumber};
 use super::requests::Receipt;
 use super::{INITIAL_PARTITIONS, MIGRATING_GROUP, TOPICS};
 use crate::cluster::combined::configs::{HEARTBEAT_INTERVAL_MS, TIMEOUT_MS};
+use crate::cluster::combined::ownership::{Committer, ConsumerStatus, Grant, MemberName, TenureNumber};
 use crate::cluster::combined::plan::Part;
 use crate::cluster::combined::state::{Session, now};
 use crate::cluster::session::{Partition, Phase};

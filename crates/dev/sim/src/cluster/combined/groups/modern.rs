@@ -9,9 +9,9 @@ use ottla_protocol::api::consumer_group_heartbeat::{
 };
 
 use super::consumer::{Consumer, Exit, SUBSCRIPTIONS};
-use super::ownership::{Committer, TenureNumber};
 use super::requests::by_topic;
 use crate::cluster::combined::configs::TIMEOUT_MS;
+use crate::cluster::combined::ownership::{Committer, TenureNumber};
 use crate::cluster::combined::state::now;
 use crate::cluster::findings::Event;
 use crate::cluster::session::Partition;

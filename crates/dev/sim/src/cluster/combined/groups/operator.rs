@@ -9,8 +9,8 @@ use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePart
 use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 
 use super::consumer::{commit_topic, fetch_offset};
-use super::ownership::{Committer, Place};
 use super::{COMMITTED_QUEUE, INITIAL_PARTITIONS, MIGRATING_GROUP, MODERN_GROUP, QUEUES};
+use crate::cluster::combined::ownership::{Committer, Place};
 use crate::cluster::combined::plan::Part;
 use crate::cluster::combined::producer::produce;
 use crate::cluster::combined::state::{Session, now};

@@ -6,7 +6,7 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::{ApiKey, Request};
 
 use super::TOPICS;
-use super::deliveries::Sent;
+use crate::cluster::combined::deliveries::Sent;
 use crate::cluster::combined::state::{Session, now};
 use crate::cluster::layout::CLIENT_PORT;
 use crate::cluster::session::{self, Partition, group_coordinator};

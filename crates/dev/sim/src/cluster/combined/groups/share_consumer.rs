@@ -13,11 +13,13 @@ use ottla_protocol::api::share_fetch::{
 };
 use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 
-use super::deliveries::{Acknowledge, AcknowledgeResult, STATE_TOPICS, Sent, SharePartition};
 use super::{COMMITTED_QUEUE, SLOW_REQUEST_TIMEOUT};
 use crate::cluster::batches::read_committed;
 use crate::cluster::combined::configs::{HEARTBEAT_INTERVAL_MS, LOCK_MS};
 use crate::cluster::combined::consumer::check_due;
+use crate::cluster::combined::deliveries::{
+    Acknowledge, AcknowledgeResult, STATE_TOPICS, Sent, SharePartition,
+};
 use crate::cluster::combined::plan::Part;
 use crate::cluster::combined::state::{Session, now};
 use crate::cluster::findings::Event;
