@@ -58,8 +58,7 @@ pub fn run() -> Result<()> {
             if member.layer == Layer::Pure {
                 faults.extend(purity::check(&modules));
             }
-            let orders = if member.name == "server" { imports::SERVER_ORDER } else { &[] };
-            faults.extend(imports::check(&modules, orders));
+            faults.extend(imports::check(&modules, imports::orders_of(&member.name)));
         }
     }
     if !faults.is_empty() {

@@ -6,9 +6,23 @@
 //! [`disk::Disk`]. There is no clock (the caller passes `now`), no `async`, and no thread that outlives the call that
 //! starts it ([`LogDir::load_all`], [`SyncJob::run_together`]).
 //!
-//! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
-//! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`Journal`],
-//! [`Backlog`], [`LogDir`]. For damage: `integrity` (finding it), `listing` (missing files) and [`Repair`].
+//! A module imports only those before it in this table, which is also the reading order. `cargo xtask tidy` checks it.
+//!
+//! | Modules | Job |
+//! |---|---|
+//! | `error`, [`names`], `config`, `damage` | The types that the others share |
+//! | [`disk`] | System calls, real or simulated |
+//! | [`checkpoint`], `load_progress`, `text_file`, [`claim`], [`leftovers`] | A directory's small files and its start |
+//! | `reserve`, `file_cache` | Disk space and descriptors |
+//! | [`index`], [`epoch_cache`], [`producer_state`] | The files beside a segment |
+//! | `scan`, `segment`, `segment_writer`, `tail` | The batches of a segment, and the newest ones in memory |
+//! | `listing` | The files that a directory should contain |
+//! | `view`, `batch_run` | Reading: [`LogView`] |
+//! | `integrity`, `time_limit` | Reads that verify batches, or that look for the first one after a time |
+//! | `backlog`, `journal`, `dir_shared` | What the logs of a directory share: [`Backlog`] and [`Journal`] |
+//! | `log`, `cleaner` | Writing and compaction: [`Log`] |
+//! | `log_dir` | Loading, checkpoints and the replay of the journal: [`LogDir`] |
+//! | `repair` | The replacement of damaged ranges: [`Repair`] |
 
 mod backlog;
 mod batch_run;

@@ -1,8 +1,8 @@
 //! Checks that a crate's modules import downwards only.
 //!
-//! Two rules: no files import each other in a cycle, and sibling modules that have a declared order keep to it. A
-//! module's imports from its ancestors do not count. An import counts for the file that defines the item, so a
-//! re-export hides nothing.
+//! Two rules: no sibling modules import each other in a cycle, and those that have a declared order keep to it. A
+//! module includes all files in its folder. Imports between a module and its ancestors do not count. An import counts
+//! for the file that defines the item, so a re-export hides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,55 @@ use super::modules::{Module, Segments};
 /// A parent module, and its children from the lowest to the highest. A child may import only those before it.
 pub type Order = (&'static str, &'static [&'static str]);
 
+/// Returns the declared orders of the crate with this folder name.
+pub fn orders_of(name: &str) -> &'static [Order] {
+    match name {
+        "commit-log" => COMMIT_LOG_ORDER,
+        "server" => SERVER_ORDER,
+        _ => &[],
+    }
+}
+
+/// The layers of `ottla-commit-log`.
+const COMMIT_LOG_ORDER: &[Order] = &[(
+    "",
+    &[
+        "error",
+        "names",
+        "config",
+        "damage",
+        "disk",
+        "checkpoint",
+        "load_progress",
+        "text_file",
+        "claim",
+        "leftovers",
+        "reserve",
+        "file_cache",
+        "index",
+        "epoch_cache",
+        "producer_state",
+        "scan",
+        "segment",
+        "segment_writer",
+        "tail",
+        "listing",
+        "view",
+        "batch_run",
+        "integrity",
+        "time_limit",
+        "backlog",
+        "journal",
+        "dir_shared",
+        "log",
+        "cleaner",
+        "log_dir",
+        "repair",
+    ],
+)];
+
 /// The layers of `ottla-server`.
-pub const SERVER_ORDER: &[Order] = &[
+const SERVER_ORDER: &[Order] = &[
     (
         "",
         &[
@@ -70,7 +117,7 @@ pub const SERVER_ORDER: &[Order] = &[
 /// The modules of one library or binary, by name.
 type Tree<'a> = BTreeMap<&'a [String], &'a Module>;
 
-/// The modules that each module imports, each with one of these imports for the report.
+/// The siblings that each module imports, each with one of these imports for the report.
 type Graph<'a> = BTreeMap<&'a [String], BTreeMap<&'a [String], String>>;
 
 /// The most re-exports that a path is followed through. Glob imports can form loops.
@@ -85,10 +132,9 @@ pub fn check(modules: &[Module], orders: &[Order]) -> Vec<String> {
         let mut imports = BTreeSet::new();
         for path in BTreeSet::from_iter(&module.paths) {
             let Some(found) = resolve(&tree, module, path, REEXPORTS_MAX) else { continue };
-            // Only the step to an ancestor is exempt, so a cycle that leads through a parent to its child is found.
-            if !module.name.starts_with(found[0]) {
+            if let Some((importer, imported)) = siblings(&module.name, found[0]) {
                 let example = format!("{} uses {}", module.file, path.join("::"));
-                graph.entry(&module.name).or_default().insert(found[0], example);
+                graph.entry(importer).or_default().insert(imported, example);
             }
             imports.extend(found);
         }
@@ -101,6 +147,12 @@ pub fn check(modules: &[Module], orders: &[Order]) -> Vec<String> {
         find_cycles(&graph, name, &mut Vec::new(), &mut finished, &mut problems);
     }
     problems
+}
+
+/// Returns the two sibling modules that contain `one` and `other`, or `None` if either of them contains the other.
+fn siblings<'a>(one: &'a [String], other: &'a [String]) -> Option<(&'a [String], &'a [String])> {
+    let depth = one.iter().zip(other).position(|(one, other)| one != other)?;
+    Some((&one[..=depth], &other[..=depth]))
 }
 
 /// Returns the module that defines `path` as seen from `module`, followed by those that re-export it on the way.
@@ -257,8 +309,36 @@ mod tests {
             parsed("a::child", "use crate::b::B; pub struct C;"),
             parsed("b", "use crate::a::A; pub struct B;"),
         ];
-        let expected = "import cycle: a uses child::C; a::child uses crate::b::B; b uses crate::a::A";
+        let expected = "import cycle: a::child uses crate::b::B; b uses crate::a::A";
         assert_eq!(check(&modules, &[]), [expected]);
+    }
+
+    /// Checks two folders inside `parent`, each with a low and a high file. `b::high` imports `a::low`.
+    fn folder_cycles(parent: &str, high_of_a: &str) -> Vec<String> {
+        let file = |name: &str, text: &str| parsed(&format!("{parent}{name}"), text);
+        let modules = [
+            parsed(parent, "mod a; mod b;"),
+            file("a", "mod low; mod high;"),
+            file("a::low", "pub struct A;"),
+            file("a::high", high_of_a),
+            file("b", "mod low; mod high;"),
+            file("b::low", "pub struct B;"),
+            file("b::high", "use super::super::a::low::A;"),
+        ];
+        check(&modules, &[])
+    }
+
+    #[test]
+    fn cycle_between_folders_is_reported_although_their_files_form_none() {
+        let expected =
+            "import cycle: a::high uses super::super::b::low::B; b::high uses super::super::a::low::A";
+        assert_eq!(folder_cycles("", "use super::super::b::low::B;"), [expected]);
+        assert_eq!(folder_cycles("outer::inner::", "use super::super::b::low::B;").len(), 1);
+    }
+
+    #[test]
+    fn folder_may_import_another_in_one_direction() {
+        assert_eq!(folder_cycles("", "use super::low::A;"), Vec::<String>::new());
     }
 
     #[test]
