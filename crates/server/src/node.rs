@@ -22,7 +22,7 @@ use std::time::Duration;
 use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
 use ottla_metadata::broker_key;
 use ottla_metadata::joining::Obstacle;
-use ottla_model::BrokerEpoch;
+use ottla_model::{BrokerEpoch, Uuid};
 use ottla_protocol::Listener;
 use ottla_runtime::threads::Threads;
 use ottla_store::Store;
@@ -43,7 +43,6 @@ use crate::api::{self, ListenerContext, RequestHook};
 use crate::authorizer::AclLoad;
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
-use crate::broker::context::schemas::SchemaValidator;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::{BrokerDir, RunningScrubs};
 use crate::broker::mirror::MirrorAccess;
@@ -125,201 +124,37 @@ impl RunningNode {
 
     /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment {
-            disk,
-            network: machine,
-            threads,
-            quorum_runtime,
-            http_runtime,
-            system_properties,
-            store,
-            hook,
-            schemas,
-            services,
-            status,
-        } = environment;
-        let threads = threads.unwrap_or_else(Threads::current);
-        let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
-        let http_runtime = http_runtime.unwrap_or_else(Handle::current);
-        let began = Instant::now();
-        let config = Arc::new(config);
-        let mirror_access = MirrorAccess {
-            network: RpcNetwork::over(Arc::clone(&machine)),
-            system: system_properties.clone(),
-            #[cfg(feature = "planted-bugs")]
-            keeps_producer_ids: hook.as_ref().is_some_and(|hook| hook.keeps_mirrored_producer_ids()),
-        };
-        let telemetry = loops::run_long_here(|| Telemetry::start(&config, &system_properties));
-        let telemetry = telemetry.map_err(ServerConfigError::one)?;
-        let security = Security::new(&config, system_properties, &machine);
-        loops::run_long_here(|| security.load())?;
-        // No port is open yet, so controllers that start together do not wait for each other.
-        if !storage::has_metadata_log(&*disk, &config)
-            && let Err((controller, obstacle)) =
-                first_contact::check(&config, &security.to_controllers()).await
-        {
-            return Err(StartError::CannotJoin { controller, obstacle });
-        }
-        security.watch_outbound_stores();
-        security.watch_passwords();
-        let tier = open_store(&config, store).map_err(ServerConfigError::one)?;
-        let (budgets, mut descriptors) =
-            (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
-        let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
-        let service_ports =
-            ServicePorts::open(&config, security.https(), http_connections_max, &http_runtime).await?;
-        let files = FileCache::with_config(disk, file_cache_config(descriptors.log_files));
-        let quotas = ConnectionQuotas::new(descriptors, files.clone(), config.layers());
-        let network = Arc::new(Network::new(&config.network, &budgets, quotas));
-        let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
-        let http = match &config.http {
-            Some(http) => {
-                NodeHttp::start(http, security.https(), http_connections_max, &http_runtime).await?
-            }
-            None => None,
-        };
-        let opened_ports: Vec<(String, u16)> =
-            addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
-        let context = LogContext { files, tails: TailBudget::new(budgets.tail_cache as usize) };
-        let directories = storage::open(&context, &config, random::uuid)?;
-        status.follow(directories.data.iter().map(|it| it.log_dir.load_progress()).collect());
-        let incarnation = random::uuid();
-        let quorum_guard = quorum_runtime.enter();
-        let running = controller::start(controller::Options {
-            config: &config,
-            directories: &directories,
-            incarnation,
-            seed: [random::u64(), random::u64()],
-            opened_ports: opened_ports.clone(),
-            network: security.to_controllers(),
-        })?;
-        drop(quorum_guard);
-        security.set_stored_users(running.stored_users);
-        let client = ControllerClient::new(&config, running.controller.clone(), security.to_controllers());
-        let broker = new_broker(
-            &config,
-            &directories,
-            client.clone(),
-            security.to_brokers(),
-            &running.metadata,
-            threads,
-            (tier, schemas, mirror_access),
-        );
-        context.files.findings().watch(broker.repairs.signals().watcher());
-        #[cfg(feature = "planted-bugs")]
-        if let Some(bug) = hook.as_ref().and_then(|hook| hook.repair_bug()) {
-            broker.repairs.planted_bug.get_or_init(|| bug);
-        }
-        let node = Node::new(
-            broker,
-            running.metadata.clone(),
-            running.controller.clone(),
-            Arc::clone(&security),
-            telemetry,
-        );
-        let sources = Sources::new(&node, &network, context, running.peer_traffic);
-        let metrics = match &http {
-            Some(http) => http.attach(sources),
-            None => Arc::new(sources),
-        };
-        node.set_metrics(&metrics);
-        let serve = {
-            let (node, network) = (Arc::clone(&node), Arc::clone(&network));
-            move |ports| serve(&node, &network, ports, hook.as_ref())
-        };
-        let registration = Registration {
-            node_id: config.node_id,
-            cluster_id: directories.cluster_id.clone(),
-            incarnation,
-            listeners: advertised(&config, &clients),
-            rack: config.rack.clone(),
-            directories: directories.data.iter().map(|directory| directory.id).collect(),
-            previous_epoch: BrokerEpoch::NONE,
-        };
-        let acls = AclLoad::start(node.broker().context.authorizer.as_ref(), node.controller()).await;
-        let quorum_guard = quorum_runtime.enter();
-        serve_controllers(&config, controllers, acls.clone(), serve.clone());
-        if config.roles.controller {
-            let endpoints = controller_endpoints(&config, &opened_ports);
-            let request = registration::request(&config, &endpoints, incarnation);
-            tokio::spawn(registration::keep(client, running.metadata.clone(), request));
-        }
-        drop(quorum_guard);
-        let mut fault = running.fault;
-        let (mut broker_role, mut history) = (None, JoinSet::new());
-        let publisher = ConfigPublisher::new(&node.broker().context, &network, &security);
-        let cluster = ClusterWatch::new(node.broker(), publisher.cluster_changes());
-        let start_scrubs = || {
-            let data_dirs = node.broker().log_dirs.online().map(|it| it.dir.clone()).collect();
-            node.broker().scrubs.start(data_dirs, directories.metadata.log_dir.clone())
-        };
-        let scrubs;
-        let mut opened = ServerConfig::clone(&config);
-        if config.roles.broker {
-            let mut listeners = DynamicListeners::new(&node.broker().context, &network, &security, machine);
-            let changed = Arc::clone(&publisher.changed);
-            let (role, clients) =
-                start_broker(&node, registration, publisher, &mut listeners, clients, &mut fault).await?;
-            broker_role = Some(role);
-            opened = as_opened(&config, &node.broker().context.layers(), &listeners.wanted);
-            scrubs = start_scrubs();
-            let open: Vec<_> =
-                clients.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
-            addresses.retain(|known| config.is_controller_listener(&known.0) || open.contains(known));
-            addresses.extend(Vec::from_iter(open.into_iter().filter(|port| !addresses.contains(port))));
-            // If the quorum thread has exited, only super users are served until `failed` reports why.
-            acls.completed().await;
-            let interval = Duration::from_millis(config.sample_interval_ms);
-            history.spawn(Load::keep_history(Arc::clone(&node.broker().context.load), interval));
-            serve(clients);
-            tokio::spawn(listeners.follow(changed, serve));
-            status.enter(NodeState::Running);
+        let start = Start::new(environment, config);
+        let checked = start.check().await?;
+        let (mut listeners, ports) = start.bind_ports(&checked.security).await?;
+
+        let storage = start.open_storage(&listeners)?;
+        let mut core = start.start_quorum(checked, &listeners, storage)?;
+        let acls = start.serve_controller_ports(&core, &listeners, ports.controllers).await;
+
+        let publisher = ConfigPublisher::new(&core.node.broker().context, &listeners.network, &core.security);
+        let cluster = ClusterWatch::new(core.node.broker(), publisher.cluster_changes());
+        let roles = if start.config.roles.broker {
+            start.serve_as_broker(&mut core, &mut listeners, ports.clients, publisher, acls).await?
         } else {
-            status.enter(NodeState::Running);
-            // If the quorum thread has exited, `failed` reports why.
-            let _ = node.controller().add_publisher(publisher).await;
-            scrubs = start_scrubs();
-        }
-        let roles = match (config.roles.broker, config.roles.controller) {
-            (true, true) => "broker and controller",
-            (true, false) => "broker",
-            _ => "controller",
+            start.serve_as_controller_only(&core, publisher).await
         };
-        info!(
-            "Ottla {} started in {} ms: node {} of cluster {}, {roles}",
-            env!("CARGO_PKG_VERSION"),
-            began.elapsed().as_millis(),
-            config.node_id,
-            directories.cluster_id,
-        );
-        for (listener, address) in &addresses {
-            info!("listening on {address} ({listener})");
-        }
-        http.iter().for_each(|http| http.begin_serving(&http_runtime));
-        let host = Host {
-            config: &config,
-            opened: &opened,
-            bound: &addresses,
-            http: http.as_ref(),
-            ports: &service_ports,
-            security: &security,
-            cluster: &cluster,
-            notices: &node.broker().context.notices,
-        };
-        let services = RunningServices::start(&services, &host, &http_runtime);
+        start.log_started(&core, &listeners);
+
+        let services = start.start_services(&core, &listeners, &roles.opened, &cluster);
         Ok(Self {
-            node,
-            addresses,
-            http,
-            service_ports,
-            network,
-            fault,
-            broker: broker_role,
+            node: core.node,
+            addresses: listeners.addresses,
+            http: listeners.http,
+            service_ports: listeners.service_ports,
+            network: listeners.network,
+            fault: core.fault,
+            broker: roles.broker,
             services,
-            scrubs,
-            status,
-            _metrics: metrics,
-            _history: history,
+            scrubs: roles.scrubs,
+            status: start.environment.status,
+            _metrics: core.metrics,
+            _history: roles.history,
         })
     }
 
@@ -378,28 +213,358 @@ impl RunningNode {
     }
 }
 
-/// The node's ports.
-struct Ports {
-    /// The name and bound address of each listener.
+/// The inputs of a node's start. Its methods are the phases, in the order in which they run.
+struct Start {
+    environment: Environment,
+    config: Arc<ServerConfig>,
+    threads: Arc<Threads>,
+    quorum_runtime: Handle,
+    http_runtime: Handle,
+    began: Instant,
+}
+
+/// The parts that were loaded from the configs before any port or directory was opened.
+struct Checked {
+    security: Arc<Security>,
+    telemetry: Telemetry,
+    tier: Option<StoreAccess>,
+}
+
+/// The node's listeners, and the descriptors that their connections leave to the logs.
+struct Listeners {
+    network: Arc<Network>,
+    /// The name and bound address of each Kafka listener.
     addresses: Vec<(String, SocketAddr)>,
+    http: Option<NodeHttp>,
+    service_ports: ServicePorts,
+    files: Arc<FileCache>,
+}
+
+/// The ports of the Kafka listeners, until they are served.
+struct Ports {
     controllers: Vec<OpenPort>,
     clients: Vec<ClosedPort>,
 }
 
-impl Ports {
-    async fn take(
-        network: &Network,
-        machine: &dyn ottla_transport::Network,
-        config: &ServerConfig,
-    ) -> Result<Self, ListenError> {
-        let mut ports = Vec::with_capacity(config.listeners.len());
-        for endpoint in &config.listeners {
-            ports.push(network.bind(machine, endpoint, &config.network).await?);
+/// The node's open directories, and the state that their logs share.
+struct Storage {
+    directories: Directories,
+    logs: LogContext,
+}
+
+/// A node whose quorum thread runs, and whose broker is assembled but not started.
+struct Core {
+    node: Arc<Node>,
+    security: Arc<Security>,
+    directories: Directories,
+    incarnation: Uuid,
+    fault: watch::Receiver<Option<String>>,
+    metrics: Arc<dyn MetricsSource>,
+}
+
+/// The work that a node has started for its roles.
+struct StartedRoles {
+    broker: Option<BrokerRole>,
+    /// The config with the broker's listeners as it has opened them.
+    opened: ServerConfig,
+    scrubs: RunningScrubs,
+    history: JoinSet<()>,
+}
+
+impl Start {
+    fn new(environment: Environment, config: ServerConfig) -> Self {
+        Self {
+            config: Arc::new(config),
+            threads: environment.threads.clone().unwrap_or_else(Threads::current),
+            quorum_runtime: environment.quorum_runtime.clone().unwrap_or_else(Handle::current),
+            http_runtime: environment.http_runtime.clone().unwrap_or_else(Handle::current),
+            began: Instant::now(),
+            environment,
         }
-        let addresses = ports.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
+    }
+
+    /// Loads the files that the configs name, and checks that a new node can join its cluster.
+    async fn check(&self) -> Result<Checked, StartError> {
+        let Self { environment, config, .. } = self;
+        let telemetry = loops::run_long_here(|| Telemetry::start(config, &environment.system_properties));
+        let telemetry = telemetry.map_err(ServerConfigError::one)?;
+        let security = Security::new(config, environment.system_properties.clone(), &environment.network);
+        loops::run_long_here(|| security.load())?;
+        // No port is open yet, so controllers that start together do not wait for each other.
+        if !storage::has_metadata_log(&*environment.disk, config)
+            && let Err((controller, obstacle)) =
+                first_contact::check(config, &security.to_controllers()).await
+        {
+            return Err(StartError::CannotJoin { controller, obstacle });
+        }
+        security.watch_outbound_stores();
+        security.watch_passwords();
+        let tier = open_store(config, environment.store.clone()).map_err(ServerConfigError::one)?;
+        Ok(Checked { security, telemetry, tier })
+    }
+
+    /// Divides the descriptors and binds all ports. The controller and HTTP ports listen from now on.
+    async fn bind_ports(&self, security: &Security) -> Result<(Listeners, Ports), StartError> {
+        let Self { environment, config, http_runtime, .. } = self;
+        let mut descriptors = DescriptorShares::of(descriptors_max());
+        let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
+        let service_ports =
+            ServicePorts::open(config, security.https(), http_connections_max, http_runtime).await?;
+        let files =
+            FileCache::with_config(Arc::clone(&environment.disk), file_cache_config(descriptors.log_files));
+        let quotas = ConnectionQuotas::new(descriptors, files.clone(), config.layers());
+        let network = Arc::new(Network::new(&config.network, &config.resources.budgets(), quotas));
+
+        let mut bound = Vec::with_capacity(config.listeners.len());
+        for endpoint in &config.listeners {
+            bound.push(network.bind(&*environment.network, endpoint, &config.network).await?);
+        }
+        let addresses = bound.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
         let (controllers, clients): (Vec<_>, Vec<_>) =
-            ports.into_iter().partition(|port| config.is_controller_listener(&port.endpoint.listener));
-        Ok(Self { addresses, controllers: open(controllers)?, clients })
+            bound.into_iter().partition(|port| config.is_controller_listener(&port.endpoint.listener));
+        let ports = Ports { controllers: open(controllers)?, clients };
+
+        let http = match &config.http {
+            Some(http) => NodeHttp::start(http, security.https(), http_connections_max, http_runtime).await?,
+            None => None,
+        };
+        Ok((Listeners { network, addresses, http, service_ports, files }, ports))
+    }
+
+    /// Locks and opens the directories. The broker loads their logs later.
+    fn open_storage(&self, listeners: &Listeners) -> Result<Storage, StartError> {
+        let tails = TailBudget::new(self.config.resources.budgets().tail_cache as usize);
+        let logs = LogContext { files: Arc::clone(&listeners.files), tails };
+        let directories = storage::open(&logs, &self.config, random::uuid)?;
+        self.environment
+            .status
+            .follow(directories.data.iter().map(|it| it.log_dir.load_progress()).collect());
+        Ok(Storage { directories, logs })
+    }
+
+    /// Starts the quorum thread, with the controller if the node has that role, and assembles the node around it.
+    fn start_quorum(
+        &self,
+        checked: Checked,
+        listeners: &Listeners,
+        storage: Storage,
+    ) -> Result<Core, StartError> {
+        let Checked { security, telemetry, tier } = checked;
+        let Storage { directories, logs } = storage;
+        let incarnation = random::uuid();
+        let quorum_guard = self.quorum_runtime.enter();
+        let running = controller::start(controller::Options {
+            config: &self.config,
+            directories: &directories,
+            incarnation,
+            seed: [random::u64(), random::u64()],
+            opened_ports: listeners.opened_ports(),
+            network: security.to_controllers(),
+        })?;
+        drop(quorum_guard);
+        security.set_stored_users(running.stored_users);
+
+        let client =
+            ControllerClient::new(&self.config, running.controller.clone(), security.to_controllers());
+        let broker = self.new_broker(&directories, client, security.to_brokers(), &running.metadata, tier);
+        logs.files.findings().watch(broker.repairs.signals().watcher());
+        let node = Node::new(broker, running.metadata, running.controller, Arc::clone(&security), telemetry);
+        let sources = Sources::new(&node, &listeners.network, logs, running.peer_traffic);
+        let metrics = match &listeners.http {
+            Some(http) => http.attach(sources),
+            None => Arc::new(sources),
+        };
+        node.set_metrics(&metrics);
+        Ok(Core { node, security, directories, incarnation, fault: running.fault, metrics })
+    }
+
+    fn new_broker(
+        &self,
+        directories: &Directories,
+        controller: ControllerClient,
+        network: Arc<RpcNetwork>,
+        metadata: &MetadataHandle,
+        tier: Option<StoreAccess>,
+    ) -> Arc<Broker> {
+        let Self { environment, config, .. } = self;
+        let data = directories.data.iter().filter(|_| config.roles.broker);
+        let dirs =
+            data.map(|it| BrokerDir::new(it.id, it.log_dir.clone(), config.log_manager.journal)).collect();
+        let context = BrokerContext::new(
+            Arc::clone(config),
+            &directories.cluster_id,
+            controller,
+            metadata.shared(),
+            Arc::clone(&self.threads),
+        );
+        let mirror_access = MirrorAccess {
+            network: RpcNetwork::over(Arc::clone(&environment.network)),
+            system: environment.system_properties.clone(),
+            #[cfg(feature = "planted-bugs")]
+            keeps_producer_ids: environment
+                .hook
+                .as_ref()
+                .is_some_and(|hook| hook.keeps_mirrored_producer_ids()),
+        };
+        let broker = Broker::new(
+            context,
+            network,
+            dirs,
+            directories.offline.clone(),
+            tier.map(|it| (it, metadata.clone())),
+            environment.schemas.clone(),
+            mirror_access,
+        );
+        #[cfg(feature = "planted-bugs")]
+        if let Some(bug) = environment.hook.as_ref().and_then(|hook| hook.repair_bug()) {
+            broker.repairs.planted_bug.get_or_init(|| bug);
+        }
+        broker
+    }
+
+    /// Starts to load the ACLs, serves the controller ports, and registers a controller. Returns the load of the ACLs.
+    async fn serve_controller_ports(
+        &self,
+        core: &Core,
+        listeners: &Listeners,
+        ports: Vec<OpenPort>,
+    ) -> AclLoad {
+        let Core { node, incarnation, .. } = core;
+        let context = &node.broker().context;
+        let acls = AclLoad::start(context.authorizer.as_ref(), node.controller()).await;
+        let _quorum_guard = self.quorum_runtime.enter();
+        serve_controllers(&self.config, ports, acls.clone(), self.port_server(core, listeners));
+        if self.config.roles.controller {
+            let endpoints = controller_endpoints(&self.config, &listeners.opened_ports());
+            let request = registration::request(&self.config, &endpoints, *incarnation);
+            tokio::spawn(registration::keep(context.controller.clone(), node.metadata().clone(), request));
+        }
+        acls
+    }
+
+    /// Starts the broker role, and serves its ports once the ACLs are loaded.
+    async fn serve_as_broker(
+        &self,
+        core: &mut Core,
+        listeners: &mut Listeners,
+        ports: Vec<ClosedPort>,
+        publisher: Box<ConfigPublisher>,
+        acls: AclLoad,
+    ) -> Result<StartedRoles, StartError> {
+        let config = &self.config;
+        let context = &core.node.broker().context;
+        let registration = Registration {
+            node_id: config.node_id,
+            cluster_id: core.directories.cluster_id.clone(),
+            incarnation: core.incarnation,
+            listeners: advertised(config, &ports),
+            rack: config.rack.clone(),
+            directories: core.directories.data.iter().map(|directory| directory.id).collect(),
+            previous_epoch: BrokerEpoch::NONE,
+        };
+        let machine = Arc::clone(&self.environment.network);
+        let mut dynamic = DynamicListeners::new(context, &listeners.network, &core.security, machine);
+        let changed = Arc::clone(&publisher.changed);
+        let (role, ports) =
+            start_broker(&core.node, registration, publisher, &mut dynamic, ports, &mut core.fault).await?;
+        let opened = as_opened(config, &context.layers(), &dynamic.wanted);
+        let scrubs = core.start_scrubs();
+        listeners.replace_client_addresses(config, &ports);
+
+        // If the quorum thread has exited, only super users are served until `failed` reports why.
+        acls.completed().await;
+        let mut history = JoinSet::new();
+        let interval = Duration::from_millis(config.sample_interval_ms);
+        history.spawn(Load::keep_history(Arc::clone(&context.load), interval));
+        let serve = self.port_server(core, listeners);
+        serve(ports);
+        tokio::spawn(dynamic.follow(changed, serve));
+        self.environment.status.enter(NodeState::Running);
+        Ok(StartedRoles { broker: Some(role), opened, scrubs, history })
+    }
+
+    /// Takes the place of [`Self::serve_as_broker`] on a node without that role.
+    async fn serve_as_controller_only(&self, core: &Core, publisher: Box<ConfigPublisher>) -> StartedRoles {
+        self.environment.status.enter(NodeState::Running);
+        // If the quorum thread has exited, `failed` reports why.
+        let _ = core.node.controller().add_publisher(publisher).await;
+        StartedRoles {
+            broker: None,
+            opened: ServerConfig::clone(&self.config),
+            scrubs: core.start_scrubs(),
+            history: JoinSet::new(),
+        }
+    }
+
+    fn log_started(&self, core: &Core, listeners: &Listeners) {
+        let roles = match (self.config.roles.broker, self.config.roles.controller) {
+            (true, true) => "broker and controller",
+            (true, false) => "broker",
+            _ => "controller",
+        };
+        info!(
+            "Ottla {} started in {} ms: node {} of cluster {}, {roles}",
+            env!("CARGO_PKG_VERSION"),
+            self.began.elapsed().as_millis(),
+            self.config.node_id,
+            core.directories.cluster_id,
+        );
+        for (listener, address) in &listeners.addresses {
+            info!("listening on {address} ({listener})");
+        }
+    }
+
+    /// Lets the HTTP listener serve all its paths, and starts the hosted services.
+    fn start_services(
+        &self,
+        core: &Core,
+        listeners: &Listeners,
+        opened: &ServerConfig,
+        cluster: &ClusterWatch,
+    ) -> RunningServices {
+        listeners.http.iter().for_each(|http| http.begin_serving(&self.http_runtime));
+        let host = Host {
+            config: &self.config,
+            opened,
+            bound: &listeners.addresses,
+            http: listeners.http.as_ref(),
+            ports: &listeners.service_ports,
+            security: &core.security,
+            cluster,
+            notices: &core.node.broker().context.notices,
+        };
+        RunningServices::start(&self.environment.services, &host, &self.http_runtime)
+    }
+
+    /// Returns a function that serves open ports.
+    fn port_server(&self, core: &Core, listeners: &Listeners) -> impl Fn(Vec<OpenPort>) + use<> {
+        let node = Arc::clone(&core.node);
+        let network = Arc::clone(&listeners.network);
+        let hook = self.environment.hook.clone();
+        move |ports| serve(&node, &network, ports, hook.as_ref())
+    }
+}
+
+impl Listeners {
+    /// Returns the name and bound port of each Kafka listener.
+    fn opened_ports(&self) -> Vec<(String, u16)> {
+        self.addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect()
+    }
+
+    /// Records the client ports that the broker has opened, which dynamic configs may have changed.
+    fn replace_client_addresses(&mut self, config: &ServerConfig, ports: &[OpenPort]) {
+        let open: Vec<_> = ports.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
+        self.addresses.retain(|known| config.is_controller_listener(&known.0) || open.contains(known));
+        let added = Vec::from_iter(open.into_iter().filter(|port| !self.addresses.contains(port)));
+        self.addresses.extend(added);
+    }
+}
+
+impl Core {
+    fn start_scrubs(&self) -> RunningScrubs {
+        let broker = self.node.broker();
+        let data_dirs = broker.log_dirs.online().map(|it| it.dir.clone()).collect();
+        broker.scrubs.start(data_dirs, self.directories.metadata.log_dir.clone())
     }
 }
 
@@ -408,35 +573,6 @@ fn file_cache_config(log_files: usize) -> FileCacheConfig {
     let recent_files_max = RECENT_FILES_MAX.min(log_files / 2);
     let unsynced_files_max = log_files - recent_files_max;
     FileCacheConfig { recent_files_max, unsynced_files_max, run_blocking: |work| loops::run_long_here(work) }
-}
-
-fn new_broker(
-    config: &Arc<ServerConfig>,
-    directories: &Directories,
-    controller: ControllerClient,
-    network: Arc<RpcNetwork>,
-    metadata: &MetadataHandle,
-    threads: Arc<Threads>,
-    (tier, schemas, mirror_access): (Option<StoreAccess>, Option<Arc<dyn SchemaValidator>>, MirrorAccess),
-) -> Arc<Broker> {
-    let data = directories.data.iter().filter(|_| config.roles.broker);
-    let dirs = data.map(|it| BrokerDir::new(it.id, it.log_dir.clone(), config.log_manager.journal)).collect();
-    let context = BrokerContext::new(
-        Arc::clone(config),
-        &directories.cluster_id,
-        controller,
-        metadata.shared(),
-        threads,
-    );
-    Broker::new(
-        context,
-        network,
-        dirs,
-        directories.offline.clone(),
-        tier.map(|it| (it, metadata.clone())),
-        schemas,
-        mirror_access,
-    )
 }
 
 /// Opens the object store of a broker, which takes no request to it.
