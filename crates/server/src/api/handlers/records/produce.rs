@@ -63,6 +63,7 @@ const COSTLY_MS: i64 = 500;
 pub struct PendingProduce<'a> {
     broker: &'a Broker,
     context: RequestContext,
+    sender: Sender,
     acks: Acks,
     acks_are_valid: bool,
     began: Monotonic,
@@ -81,6 +82,28 @@ pub struct PendingProduce<'a> {
     is_costly: bool,
     /// Set by the connection, which charges the request to its quotas.
     pub throttle_time_ms: i32,
+}
+
+/// The sender of a request, as far as the rules for dead letters depend on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sender {
+    Client,
+    /// It has the client id with which a broker sends dead letters, but not the rights of a broker.
+    Unverified,
+    /// Another broker that sends dead letters.
+    DeadLetterWriter,
+}
+
+impl Sender {
+    fn of(access: Access<'_>) -> Self {
+        if !access.names_broker_client(DEAD_LETTERS) {
+            Self::Client
+        } else if access.is_broker_client(DEAD_LETTERS) {
+            Self::DeadLetterWriter
+        } else {
+            Self::Unverified
+        }
+    }
 }
 
 /// One partition of a request.
@@ -112,6 +135,7 @@ pub fn start<'a>(
     let mut pending = Box::new(PendingProduce {
         broker,
         context: context.clone(),
+        sender: Sender::of(Access::new(broker, context)),
         acks: acks.unwrap_or(Acks::Leader),
         acks_are_valid: acks.is_some(),
         began,
@@ -244,14 +268,14 @@ impl PendingProduce<'_> {
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
         let access = Access::new(self.broker, &self.context);
         // A broker's dead letters need no grant, whether it appends them itself or sends them to this leader.
-        if access.names_broker_client(DEAD_LETTERS)
+        if self.sender != Sender::Client
             && takes_dead_letters(&self.broker.context, topic.topic_id)
             && self.context.api_version >= TOPIC_ID_VERSION
         {
             let is_denied = |name: &str| access.is_denied(Operation::Write, ResourceType::Topic, name);
             if self.broker.partitions.with_topic_name(topic.topic_id, is_denied) == Some(true) {
                 return Err(DEAD_LETTERS_REFUSED);
-            } else if access.is_broker_client(DEAD_LETTERS) {
+            } else if self.sender == Sender::DeadLetterWriter {
                 return Ok(());
             }
         }
@@ -332,8 +356,9 @@ impl PendingProduce<'_> {
         let mut bytes = if may_be_deferred { records.clone() } else { std::mem::take(records) };
         bytes.truncate(header.size_bytes());
         let batch = Batch { header, bytes };
-        let batch = if rules.schemas.is_some() && !schemas::is_dead_letter(self.broker, &self.context) {
-            // Nor does it predict the time that payloads take.
+        // Dead letters are not validated against schemas, because a rejected one would be lost.
+        let batch = if rules.schemas.is_some() && self.sender != Sender::DeadLetterWriter {
+            // The size does not predict the time that payloads take either.
             if rules.schemas.is_some_and(|it| it.checks_payloads) {
                 self.untimed_bytes = 0;
             }

@@ -9,19 +9,11 @@ use ottla_model::{ErrorCode, Millis, TopicPartition};
 use ottla_record::{Batch, InvalidBatch, ProduceRules, ValidBatch};
 use tokio::time::timeout;
 
-use crate::api::access::Access;
-use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::context::schemas::{Attempt, NotValid};
-use crate::broker::peers::DEAD_LETTERS;
 
 /// The longest wait for the registry's topic. The connection is blocked meanwhile.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Returns whether another broker sends dead letters. They are not validated, because a rejected one would be lost.
-pub fn is_dead_letter(broker: &Broker, context: &RequestContext) -> bool {
-    Access::new(broker, context).is_broker_client(DEAD_LETTERS)
-}
 
 #[inline(never)]
 pub fn validate(
