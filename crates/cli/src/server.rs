@@ -67,7 +67,7 @@ pub struct Options {
     /// Set or override a config; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
-    /// The log level: error, warn, info, debug, trace, or a filter such as info,ottla_raft=debug
+    /// The log level: error, warn, info, debug, trace, or a filter such as info,ottla_server::broker=debug
     #[arg(long, env = "OTTLA_LOG", default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
     /// The format of the log on stderr

@@ -35,14 +35,14 @@ pub enum Format {
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 static BAR: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
 
-/// Sends events to stderr. `filter` is a level, or directives such as `info,ottla_raft=debug`; clients can change
-/// it while the process runs.
+/// Sends events to stderr. `filter` is a level, or directives such as `info,ottla_server::broker=debug`; clients can
+/// change it while the process runs.
 pub fn start(filter: &str, format: Format) -> Result<()> {
     let filter = if filter.trim().is_empty() { "info" } else { filter };
     let Some(parsed) = parse(filter) else {
         return usage(format!(
             "log level {filter:?}: expected error, warn, info, debug, trace, off, or a filter such as \
-             info,ottla_raft=debug"
+             info,ottla_server::broker=debug"
         ));
     };
     IS_JSON.store(format == Format::Json, Ordering::Relaxed);

@@ -17,6 +17,36 @@ fn unknown_log_level_is_a_usage_error_that_lists_the_levels() {
     assert!(!home.data().exists());
 }
 
+/// The debug line that a broker writes when it has loaded a partition of `__consumer_offsets`.
+const COORDINATOR_LOADED: &str = "loaded the group coordinator";
+
+/// Makes a node load a group coordinator, stops it, and returns its log.
+fn log_after_first_group(mut node: Node) -> String {
+    crate::commands::prints(node.address(), "topics create t");
+    crate::commands::prints(node.address(), "groups reset g t --to-earliest --yes");
+    assert!(node.stop(Signal::TERM).success());
+    std::mem::take(&mut node.log)
+}
+
+#[test]
+fn documented_logger_writes_debug_lines() {
+    let filter = "info,ottla_server::broker=debug";
+    assert!(include_str!("../../../../docs/operations/node.md").contains(filter));
+    let home = Home::new();
+    let log = log_after_first_group(home.start(&["--log-level", filter]));
+    assert!(log.contains(COORDINATOR_LOADED), "{log}");
+}
+
+#[test]
+fn every_crate_that_logs_and_every_released_logger_can_be_set() {
+    let home = Home::new();
+    let node = home.start(&[]);
+    let levels = "ottla_quorum=DEBUG ottla_mirror=DEBUG ottla_raft=DEBUG";
+    crate::commands::prints(node.address(), &format!("configs set broker-logger 1 {levels}"));
+    let listed = crate::commands::prints(node.address(), "configs describe broker-logger 1 --all");
+    assert!(listed.contains("ottla_tls") && !listed.contains("ottla_record"), "{listed}");
+}
+
 #[test]
 fn every_line_of_a_json_log_is_an_object_including_a_fatal_error() {
     let home = Home::new();

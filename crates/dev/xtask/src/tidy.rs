@@ -4,12 +4,13 @@ mod imports;
 mod layers;
 mod links;
 mod log_lines;
+mod loggers;
 mod modules;
 mod patterns;
 mod purity;
 mod test_targets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,9 +48,12 @@ pub fn run() -> Result<()> {
     }
     faults.extend(links::check(&files, &pages));
     faults.extend(layers::check(&crates));
+    let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let mut logging = BTreeSet::new();
     for member in &crates {
-        let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
-        let (manifest, sources) = (read(&member.folder.join("Cargo.toml")), member.folder.join("src"));
+        let manifest = read(&member.folder.join("Cargo.toml"));
+        let sources = member.folder.join("src");
+        logging.extend(loggers::of(member, &manifest));
         for file in files.iter().filter(|file| file.starts_with(&sources)) {
             faults.extend(test_targets::check(&manifest, file, &read(file)));
         }
@@ -61,6 +65,7 @@ pub fn run() -> Result<()> {
             faults.extend(imports::check(&modules, imports::orders_of(&member.name)));
         }
     }
+    faults.extend(loggers::check(&logging, &read(Path::new(loggers::FILE))));
     if !faults.is_empty() {
         bail!("tidy found {} problems:\n{}", faults.len(), faults.join("\n"));
     }

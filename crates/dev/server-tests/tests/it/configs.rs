@@ -186,8 +186,10 @@ async fn invalid_config_changes_are_rejected_as_in_kafka() {
             "1",
             ("nope.x", 0, Some("INFO")),
             40,
-            "Logger nope.x does not exist! The loggers are kafka.authorizer.logger, ottla, ottla_commit_log, \
-             ottla_controller, ottla_coordinator, ottla_raft, ottla_record, ottla_server, ottla_transport, root.",
+            "Logger nope.x does not exist! The loggers are kafka.authorizer.logger, ottla, ottla_admin, \
+             ottla_client, ottla_commit_log, ottla_console, ottla_controller, ottla_coordinator, ottla_http, \
+             ottla_login, ottla_mirror, ottla_providers, ottla_quorum, ottla_registry, ottla_remote_log, \
+             ottla_runtime, ottla_server, ottla_store, ottla_tls, root.",
         ),
         (
             BROKER_LOGGER,
