@@ -58,7 +58,7 @@ pub fn start(filter: &str, format: Format) -> Result<()> {
     let handle = log.reload_handle();
     log.init();
     log_levels::install(filter, move |filter| {
-        if let Ok(filter) = EnvFilter::try_new(filter) {
+        if let Some(filter) = compile(filter) {
             // This fails only if the subscriber has been dropped.
             let _ = handle.reload(filter);
         }
@@ -93,7 +93,12 @@ impl Write for Stderr {
 fn parse(filter: &str) -> Option<EnvFilter> {
     let is_logger = |word: &str| word.starts_with("ottla") || word == log_levels::AUDIT;
     let is_known = |word: &str| word.contains('=') || word.parse::<LevelFilter>().is_ok() || is_logger(word);
-    EnvFilter::try_new(filter).ok().filter(|_| filter.split(',').map(str::trim).all(is_known))
+    compile(filter).filter(|_| filter.split(',').map(str::trim).all(is_known))
+}
+
+/// Compiles a filter, in which a module may have the path of an earlier release.
+fn compile(filter: &str) -> Option<EnvFilter> {
+    EnvFilter::try_new(log_levels::with_moved_modules(filter)).ok()
 }
 
 /// Returns whether the process logs JSON.

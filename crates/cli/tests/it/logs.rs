@@ -38,6 +38,27 @@ fn documented_logger_writes_debug_lines() {
 }
 
 #[test]
+fn former_path_of_a_module_selects_its_lines_unless_the_current_path_has_a_level() {
+    let former = "info,ottla_server::broker::coordinator_runtime=debug";
+    let overridden = format!("ottla_server::broker::coordinators::coordinator_runtime=info,{former}");
+    for (filter, is_selected) in [(former, true), (&overridden, false)] {
+        let home = Home::new();
+        let log = log_after_first_group(home.start(&["--log-level", filter]));
+        assert_eq!(log.contains(COORDINATOR_LOADED), is_selected, "{filter}: {log}");
+    }
+}
+
+#[test]
+fn former_path_of_a_module_selects_its_lines_on_a_running_broker() {
+    let home = Home::new();
+    let node = home.start(&[]);
+    let level = "ottla_server::broker::coordinator_runtime::host=DEBUG";
+    crate::commands::prints(node.address(), &format!("configs set broker-logger 1 {level}"));
+    let log = log_after_first_group(node);
+    assert!(log.contains(COORDINATOR_LOADED), "{log}");
+}
+
+#[test]
 fn every_crate_that_logs_and_every_released_logger_can_be_set() {
     let home = Home::new();
     let node = home.start(&[]);

@@ -3,9 +3,13 @@
 //! A logger is `root`, the audit log, or a module path such as `ottla_server::broker`. The process has one log, so the
 //! table is global. The code that sets up logging installs the function that applies the levels.
 
+mod moved;
+
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+
+pub use self::moved::with_moved_modules;
 
 pub const ROOT: &str = "root";
 /// The logger of the audit log. It has Apache Kafka's name.
