@@ -146,6 +146,7 @@ impl<'a> PartitionChange<'a> {
         };
 
         let elected = self.elect(&elr);
+        self.debug_assert_election(&elected, &elr);
         if elected.leader != partition.leader {
             if elr.contains(&elected.leader) {
                 self.isr = vec![elected.leader];
@@ -190,6 +191,24 @@ impl<'a> PartitionChange<'a> {
         }
         self.assert_invariants(&record);
         Some(MetadataRecord::PartitionChange(record))
+    }
+
+    /// Asserts that the new leader can lead, and that it has all committed records unless the election is unclean.
+    fn debug_assert_election(&self, elected: &Elected, elr: &[NodeId]) {
+        let Self { topic, index, isr, .. } = self;
+        let leader = elected.leader;
+        debug_assert!(
+            self.lost.is_none_or(|lost| !elr.contains(&lost)),
+            "{topic}-{index}: a replica that may have lost records stays in the ELR {elr:?}",
+        );
+        debug_assert!(
+            leader == NodeId::NONE || self.is_acceptable(leader),
+            "{topic}-{index}: broker {leader} is elected, but is not active or has no online log directory",
+        );
+        debug_assert!(
+            leader == NodeId::NONE || elected.unclean || isr.contains(&leader) || elr.contains(&leader),
+            "{topic}-{index}: broker {leader} is elected cleanly from outside the ISR {isr:?} and the ELR {elr:?}",
+        );
     }
 
     /// Asserts that `record` keeps a consistent partition consistent, and increments its epochs.

@@ -283,6 +283,12 @@ impl SharePartition {
                 _ => acquired.push(Acquired { offsets, delivery_count: state.delivery_count }),
             }
         });
+        debug_assert!(
+            acquired.first().is_none_or(|first| first.offsets.start >= self.window.start())
+                && acquired.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start),
+            "acquired records overlap, or precede the start offset {}: {acquired:?}",
+            self.window.start(),
+        );
         acquired
     }
 
@@ -469,6 +475,12 @@ impl SharePartition {
     /// reported as failed may still have been stored, and the stored start offset never moves back.
     pub fn take_write(&mut self, now: Monotonic) -> Option<StateWrite> {
         self.write_due.take_if(|due| *due <= now && !self.is_writing)?;
+        debug_assert!(
+            self.window.start() >= self.written_start,
+            "the stored start offset goes back from {} to {}",
+            self.written_start,
+            self.window.start(),
+        );
         (self.is_writing, self.written_start) = (true, self.window.start());
         let (mut batches, mut complete) = (Vec::<StateBatch>::new(), 0);
         for Span { offsets, state } in self.window.spans() {

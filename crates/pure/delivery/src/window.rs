@@ -243,7 +243,19 @@ impl Window {
     }
 
     pub fn summary(&self) -> &Summary {
-        self.summary.get_or_init(|| Summary::of(&self.spans))
+        self.summary.get_or_init(|| {
+            debug_assert!(self.is_contiguous(), "the window has a hole or an empty span: {:?}", self.spans);
+            Summary::of(&self.spans)
+        })
+    }
+
+    /// Returns whether each span has offsets, and begins where the previous one ends.
+    fn is_contiguous(&self) -> bool {
+        let starts = std::iter::once(self.start).chain(self.spans.iter().map(|span| span.offsets.end));
+        self.spans
+            .iter()
+            .zip(starts)
+            .all(|(span, start)| span.offsets.start == start && !span.offsets.is_empty())
     }
 
     /// Extends the window up to `end` with records in `state`. Does nothing if it already reaches that far.

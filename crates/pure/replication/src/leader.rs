@@ -193,6 +193,13 @@ impl Leader {
                 });
             }
         }
+        debug_assert!(
+            self.follower(self.node).is_none()
+                && self.followers.iter().all(|follower| replicas.contains(&follower.replica)),
+            "followers {:?} include leader {} or a node that is not among the replicas {replicas:?}",
+            self.followers,
+            self.node,
+        );
     }
 
     fn commit_isr(&mut self, isr: &[NodeId]) {
@@ -452,6 +459,17 @@ impl Leader {
         if committed <= self.high_watermark {
             return None;
         }
+        debug_assert!(
+            self.followers.iter().all(|it| it.log_end >= committed || !self.isr.contains(&it.replica)),
+            "high watermark {committed} passes a member of the ISR {:?}: {:?}",
+            self.isr,
+            self.followers,
+        );
+        debug_assert!(
+            !self.config.durable || committed <= self.synced,
+            "high watermark {committed} passes the leader's synced offset {}",
+            self.synced,
+        );
         self.set_high_watermark(committed);
         Some(committed)
     }
@@ -473,6 +491,11 @@ impl Leader {
         assert!(
             start <= high_watermark && high_watermark <= end,
             "leader's offsets are out of order: log start {start}, high watermark {high_watermark}, log end {end}",
+        );
+        debug_assert!(
+            self.epoch_start <= end,
+            "leader epoch starts at {}, past the log end {end}",
+            self.epoch_start
         );
     }
 

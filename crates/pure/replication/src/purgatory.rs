@@ -28,7 +28,12 @@ impl<T> Purgatory<T> {
     pub fn push(&mut self, last_offset: Offset, deadline: Monotonic, ticket: T) {
         // Appends arrive in order. Only a producer's retry of an older batch belongs earlier in the queue.
         let later = self.waiting.iter().rev().take_while(|known| known.last_offset > last_offset).count();
-        self.waiting.insert(self.waiting.len() - later, Waiting { last_offset, deadline, ticket });
+        let index = self.waiting.len() - later;
+        self.waiting.insert(index, Waiting { last_offset, deadline, ticket });
+        debug_assert!(
+            self.waiting.range(index.saturating_sub(1)..).is_sorted_by_key(|known| known.last_offset),
+            "the ticket for offset {last_offset} is out of order",
+        );
     }
 
     /// Takes the next ticket that `high_watermark` satisfies.

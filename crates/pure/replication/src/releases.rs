@@ -167,6 +167,7 @@ impl Releases {
         while let Some(Run { offsets, time, route: Some(route) }) =
             self.claimed.pop_front_if(|run| run.route.is_some())
         {
+            debug_assert_eq!(offsets.start, self.released, "a run is released out of order");
             self.released = offsets.end;
             match self.runs.back_mut() {
                 Some(last) if last.route == route => (last.offsets.end, last.time) = (offsets.end, time),

@@ -235,7 +235,9 @@ impl ProduceTicket {
     }
 
     fn count_down(&self) {
-        if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1 {
+        let remaining = self.remaining.fetch_sub(1, Ordering::AcqRel);
+        debug_assert!(remaining > 0, "a produce request has more outcomes than partitions");
+        if remaining == 1 {
             self.completed.notify_one();
         }
     }

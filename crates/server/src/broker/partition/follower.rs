@@ -171,6 +171,11 @@ impl Partition {
         now: Millis,
     ) -> Result<FollowerLog, FollowError> {
         self.check_follows(epoch)?;
+        debug_assert!(
+            !self.has_pending_acks(),
+            "{}: a follower truncates while acknowledgements are pending",
+            self.handle.name,
+        );
         self.complete_truncations(now)?;
         match correction {
             Correction::Diverged(leader, log_start) => {
@@ -306,6 +311,12 @@ impl Partition {
         if offset < log_end {
             info!(partition = %self.handle.name, %offset, %log_end, "truncating the log to match the leader");
         }
-        self.log.truncate_to(offset, now)
+        self.log.truncate_to(offset, now)?;
+        debug_assert!(
+            self.log.log_end_offset() <= offset,
+            "{}: records from offset {offset} on have survived a truncation",
+            self.handle.name,
+        );
+        Ok(())
     }
 }

@@ -318,6 +318,11 @@ impl Partition {
 
     /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
     pub fn apply(&mut self, registration: &Registration, now: Monotonic) {
+        debug_assert!(
+            self.staged.is_empty(),
+            "{}: the role changes while batches are staged",
+            self.handle.name
+        );
         self.report_epoch_ahead(registration.leader_epoch);
         self.leave_lost_end_to_source();
         if registration.leader == self.context.node_id {
@@ -499,6 +504,17 @@ impl Partition {
                 return false;
             }
         };
+        debug_assert_eq!(
+            self.handle.leadership(),
+            LeadershipState { epoch: leader.leader_epoch(), leads: true },
+            "{}: the leader appends in another role than the one that it has published",
+            self.handle.name,
+        );
+        debug_assert!(
+            self.awaited.is_none(),
+            "{}: the leader appends before its log has been compared with the tier",
+            self.handle.name,
+        );
         let acks = if acks == Acks::Leader { self.leader_acks } else { acks };
         if acks == Acks::All && !leader.has_enough_replicas() {
             completion.fail(AppendOutcome::failed(ErrorCode::NotEnoughReplicas));
@@ -512,6 +528,12 @@ impl Partition {
         match self.log.stage(batch, leader.leader_epoch(), origin, now) {
             Ok(staged) => {
                 if !staged.duplicate {
+                    debug_assert!(
+                        staged.base_offset >= self.log.log_end_offset(),
+                        "{}: offset {} is assigned again",
+                        self.handle.name,
+                        staged.base_offset,
+                    );
                     let traffic = &*self.handle.traffic;
                     traffic.bytes_in.add_alone(bytes);
                     traffic.messages_in.add_alone((staged.last_offset - staged.base_offset + 1) as u64);
@@ -539,6 +561,11 @@ impl Partition {
     /// Writes the staged batches and makes them visible to readers. Each is acknowledged now, or after the sync or the
     /// replication that it requires.
     pub fn write_staged(&mut self, now: Monotonic) {
+        debug_assert!(
+            self.staged.is_empty() || matches!(self.role, Role::Leads(_)),
+            "{}: a follower has staged batches of producers",
+            self.handle.name,
+        );
         // After an error the log is either offline, or has discarded the batches that did not fit on the disk.
         let written_bytes = self.log.write_staged().map_or(0, |info| info.written_bytes);
         self.wake_journal();
@@ -586,6 +613,14 @@ impl Partition {
 
     /// Acknowledges a written append as soon as enough replicas have it.
     fn acknowledge(&mut self, written: Written) {
+        debug_assert!(
+            written.acks != Acks::Leader
+                || !written.needs_sync
+                || written.last_offset < self.log.durable_offset(),
+            "{}: offset {} is acknowledged before its sync",
+            self.handle.name,
+            written.last_offset,
+        );
         if written.acks == Acks::All {
             if written.last_offset >= self.log.high_watermark() {
                 self.wait_for_replicas(written);
@@ -694,12 +729,24 @@ impl Partition {
 
     /// Deletes all records below `offset` and notifies the followers. Returns the log's error on failure.
     pub fn delete_records(&mut self, offset: Offset) -> Result<(), ErrorCode> {
+        let former_start = self.log.log_start_offset();
         self.log.delete_records(offset).map_err(|error| error.error_code())?;
+        debug_assert_eq!(
+            self.log.log_start_offset(),
+            former_start.max(offset),
+            "{}: the log does not start where the deletion ends",
+            self.handle.name,
+        );
         if let Role::Leads(leader) = &mut self.role {
             leader.log_started(self.log.log_start_offset());
         }
         self.handle.followers.notify(Change::Urgent);
         Ok(())
+    }
+
+    /// Returns whether a written append is waiting for a sync or for the replicas.
+    pub(super) fn has_pending_acks(&self) -> bool {
+        !self.unsynced.is_empty() || !self.replicating.is_empty()
     }
 
     /// Returns whether this replica is a follower in `epoch`.

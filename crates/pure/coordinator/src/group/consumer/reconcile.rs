@@ -47,6 +47,10 @@ pub(super) fn reconcile(
     if next == **current {
         return Ok(Arc::clone(current));
     }
+    debug_assert!(
+        step.takes_only_free_partitions(&next),
+        "member {member_id} gets a partition of another member"
+    );
     let next = CurrentAssignment { previous_epoch: current.epoch, ..next };
     let member = Member { metadata: Arc::clone(&member.metadata), current: next.into() };
     write.put(Key::Current(member_id), member.current.record());
@@ -71,6 +75,13 @@ impl Reconciliation<'_> {
         self.owned.is_none_or(|owned| {
             partitions.iter().any(|(partition, _)| owned.binary_search(partition).is_ok())
         })
+    }
+
+    /// Returns whether no other member owns a partition that `next` adds to this member's.
+    fn takes_only_free_partitions(&self, next: &CurrentAssignment) -> bool {
+        let owned = self.member.current.owned();
+        let mut added = next.assigned.iter().filter(|(partition, _)| owned.binary_search(partition).is_err());
+        added.all(|(partition, _)| !self.group.owners.contains(partition))
     }
 
     /// Returns whether the topic exists and the member subscribes to it.

@@ -42,6 +42,10 @@ pub(super) fn reconcile(
     if next == **current {
         return Ok(Arc::clone(current));
     }
+    debug_assert!(
+        next.assigned.keys().all(|task| current.holds(task) || group.active_tasks.get(task) == 0),
+        "member {member_id} gets a task that is active on another member",
+    );
     let next = CurrentAssignment { previous_epoch: current.epoch, ..next };
     let rebalance_timeout_ms = member.metadata.rebalance_timeout_ms;
     write.put(Key::Current(member_id), next.record());

@@ -125,6 +125,11 @@ impl Partition {
         batches: Vec<Batch>,
         log_start: Offset,
     ) -> Result<(), MirrorWriteError> {
+        debug_assert!(
+            batches.iter().all(|batch| batch.header.leader_epoch == epoch),
+            "{}: a mirrored batch has another leader epoch than {epoch}",
+            self.handle.name,
+        );
         let has_replicas = self.mirror_leader(epoch, MirrorState::Mirroring)?.has_enough_replicas();
         if self.log.log_end_offset() != end {
             return Err(MirrorWriteError::Fenced);
@@ -201,6 +206,7 @@ impl Partition {
     }
 
     fn cut(&mut self, epoch: LeaderEpoch, cut: Cut) -> Result<(), MirrorWriteError> {
+        debug_assert!(self.read_only.is_some(), "{}: a leader truncates a writable log", self.handle.name);
         // These appends are from the time before the topic was mirrored, and their records may be removed now.
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         match cut {
