@@ -240,6 +240,7 @@ impl Tiering {
         let replica = self.replicas.lock().get(&partition_id(handle)).cloned();
         let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
         self.inspect_backup().await;
+        replica.check_new_leader(&self.shared).await;
         let _turn = replica.checks.turn.lock().await;
         conflict::keep((&self.shared, &self.leases), handle, side, seen)
             .await
@@ -253,7 +254,19 @@ impl Tiering {
         handle: &PartitionHandle,
         lowered: Option<Offset>,
     ) -> Result<Rebuild, TierError> {
-        rebuild::plan(&self.shared, handle, lowered).await
+        let replica = self.replicas.lock().get(&partition_id(handle)).cloned();
+        let attempt = async || {
+            if let Some(replica) = &replica {
+                replica.check_new_leader(&self.shared).await;
+            }
+            rebuild::plan(&self.shared, handle, lowered).await
+        };
+        let epoch = handle.leadership().epoch;
+        match attempt().await {
+            // The controller begins a leader epoch when it records a conflict, which is when an operator needs a plan.
+            Err(_) if handle.leadership().epoch != epoch => attempt().await,
+            planned => planned,
+        }
     }
 
     /// Lowers a replica's log start offset for a rebuild. Call it in [`Self::run`].

@@ -187,6 +187,14 @@ impl TieredReplica {
         }
     }
 
+    /// Runs the check that a new leader is waiting for, if any, so that an operator's request finds its result.
+    pub async fn check_new_leader(&self, shared: &Shared) {
+        if self.handle.awaited_epoch().is_some() {
+            // The next round repeats a check that has failed, and reports the failure.
+            let _ = self.checks.run(shared, &self.handle, &self.missing).await;
+        }
+    }
+
     /// Returns whether the replica needs further rounds. Lowers `wait` if the next one is due early.
     async fn round(&self, shared: &Shared, since: Instant, wait: &mut Duration) -> Result<bool, TierError> {
         let handle = &*self.handle;

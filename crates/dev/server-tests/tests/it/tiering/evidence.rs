@@ -84,6 +84,22 @@ async fn rebuild_does_not_list_a_segment_that_is_deleted_after_its_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn preview_succeeds_on_a_leader_that_is_still_comparing_its_log_with_the_tier() {
+    let (node, _, store) = start(1, "").await;
+    let slow_down =
+        || store.set_faults(|_, _| Fault { delay: Duration::from_millis(50), ..Fault::default() });
+    let node = node.restart_in(environment(&store), slow_down).await;
+    let partitions = &node.running.node.broker().partitions;
+    until_async(async || {
+        let handle = partitions.by_name("t", 0);
+        handle.is_ok_and(|it| it.awaited_epoch().is_some() || it.leader_epoch().is_some())
+    })
+    .await;
+    assert_eq!(rebuild(&node, PREVIEW).await.segments, 0);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn log_that_was_trimmed_before_it_was_tiered_has_no_hole_without_its_checkpoint() {
     let store = MemoryStore::new();
     let node = TestNode::start_in(environment(&store), CONFIGS).await;
