@@ -8,6 +8,7 @@ mod pace;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileHandle;
@@ -17,6 +18,11 @@ pub use pace::{Pace, SyncSample};
 
 /// A segment counts from this fraction of the limit. A smaller sync is not worth its fixed cost.
 const STEPS_PER_LIMIT: u64 = 32;
+/// A larger sync shows that the segments grow quickly, or that the syncs are late. No rest follows it.
+const RESTING_STEPS_MAX: u64 = 3;
+/// A rest takes this many times as long as its sync.
+const REST_FACTOR: u32 = 2;
+const REST_MAX: Duration = Duration::from_millis(20);
 
 /// Reports the segments of one log directory that have gained another step of unsynced data, or have been rolled.
 pub(crate) struct BacklogSender {
@@ -119,6 +125,17 @@ impl Backlog {
         }
         self.entries.swap_remove(first);
         Some(syncs.swap_remove(first))
+    }
+
+    /// Returns how long to wait between `sync` and the next one.
+    ///
+    /// Many partitions with an even load all become due together, and their small syncs would saturate the disk like
+    /// one large sync. If the rests let the segments grow, the syncs get larger, and the rests end.
+    pub fn rest_after(&self, sync: SyncSample) -> Duration {
+        if sync.synced_bytes > RESTING_STEPS_MAX * self.step_bytes {
+            return Duration::ZERO;
+        }
+        REST_MAX.min(REST_FACTOR * sync.time)
     }
 }
 

@@ -1,9 +1,12 @@
 //! Paced syncs: which segment is synced, when none is, and what a failure does.
 
 use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
-use ottla_commit_log::{Backlog, BacklogEntry, Log, LogConfig, LogDir, PacedSync, SimDisk, SyncKind};
+use ottla_commit_log::{
+    Backlog, BacklogEntry, Log, LogConfig, LogDir, PacedSync, SimDisk, SyncKind, SyncSample,
+};
 use ottla_model::{Offset, TopicPartition, Uuid};
 
 use crate::support::*;
@@ -117,4 +120,15 @@ fn failed_sync_takes_the_log_offline_and_is_not_repeated() {
     // The kernel reports the error only once, so a later sync would succeed.
     fixture.logs[0].complete_sync(overlapping.run()).unwrap_err();
     assert_eq!(fixture.logs[0].recovery_point(), Offset(1));
+}
+
+#[test]
+fn rest_follows_only_a_small_sync_and_is_short_even_after_a_stall() {
+    let rest_ms = |synced_bytes, ms| {
+        let sync = SyncSample { synced_bytes, appended_bytes: 0, time: Duration::from_millis(ms) };
+        Backlog::new(LIMIT_BYTES).rest_after(sync).as_millis()
+    };
+    assert_eq!(rest_ms(1 << 10, 3), 6);
+    assert_eq!(rest_ms(1 << 10, 500), 20);
+    assert_eq!(rest_ms(4 << 10, 3), 0);
 }

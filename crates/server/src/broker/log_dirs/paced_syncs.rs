@@ -47,7 +47,11 @@ impl PacedSyncs {
             }
             let sync =
                 SyncSample { synced_bytes, appended_bytes: self.receive_entries(), time: began.elapsed() };
-            if self.pace.is_behind_after(sync) && self.pause_during_burst(&mut stop).await.is_break() {
+            let waited = match self.pace.is_behind_after(sync) {
+                true => self.pause_during_burst(&mut stop).await,
+                false => sleep(self.backlog.rest_after(sync), &mut stop).await,
+            };
+            if waited.is_break() {
                 return;
             }
         }
@@ -70,9 +74,7 @@ impl PacedSyncs {
     /// Waits until the appends have calmed down. Breaks after `stop`.
     async fn pause_during_burst(&mut self, stop: &mut mpsc::UnboundedReceiver<()>) -> ControlFlow<()> {
         for _ in 0..BURST_CHECKS_MAX {
-            if loops::receive(stop, BURST_CHECK_INTERVAL).await != Err(RecvTimeoutError::Timeout) {
-                return ControlFlow::Break(());
-            }
+            sleep(BURST_CHECK_INTERVAL, stop).await?;
             let appended_bytes = self.receive_entries();
             if self.pace.is_calm(appended_bytes, BURST_CHECK_INTERVAL) {
                 break;
@@ -90,4 +92,12 @@ impl PacedSyncs {
         }
         appended_bytes
     }
+}
+
+/// Waits for `time`. Breaks after `stop`.
+async fn sleep(time: Duration, stop: &mut mpsc::UnboundedReceiver<()>) -> ControlFlow<()> {
+    if time.is_zero() || loops::receive(stop, time).await == Err(RecvTimeoutError::Timeout) {
+        return ControlFlow::Continue(());
+    }
+    ControlFlow::Break(())
 }
