@@ -1,9 +1,9 @@
 //! The three indexes of a segment. Each is a file with a sorted array of fixed-size entries.
 //!
 //! Owns one index file. Must not read batches. New entries stay in memory until [`SparseIndex::flush`] (when enough
-//! have come together, when the segment rolls or closes, before a recovery point is taken): an index is rebuilt from
-//! its segment after a crash, so that an append never pays a system call for it. Lookups search what is in memory, then
-//! the file, block by block; nothing is mapped.
+//! have come together, when the log closes, before a recovery point is taken): an index is rebuilt from its segment
+//! after a crash, so that an append rarely pays a system call for it. Lookups search what is in memory, then the file,
+//! block by block; nothing is mapped.
 //!
 //! ```text
 //! .index      i32 offset - base, i32 position of the batch whose last offset that is
@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::BatchHeader;
 use ottla_record::crc::crc32c;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::file_cache::FileHandle;
 
@@ -191,6 +191,9 @@ pub(crate) struct IndexSnapshot<E> {
 pub struct SparseIndex<E> {
     base_offset: Offset,
     file: Arc<FileHandle>,
+    /// Held while the file changes, and locked before `state`. A write can wait for the disk, so it leaves `state`
+    /// free for appends and lookups.
+    writing: Mutex<()>,
     state: RwLock<State<E>>,
     is_damaged: AtomicBool,
     /// The entry that the last search in the file found. It is only a hint, and may be past the end.
@@ -236,6 +239,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         Self {
             base_offset,
             file,
+            writing: Mutex::default(),
             state: RwLock::new(state),
             is_damaged: AtomicBool::new(false),
             last_found: 0.into(),
@@ -262,7 +266,10 @@ impl<E: IndexEntry> SparseIndex<E> {
         if state.pending.len() < PENDING_ENTRIES_MAX {
             return Ok(());
         }
-        match self.write_pending(&mut state) {
+        drop(state);
+        // If a checkpoint is writing, a later entry tries again.
+        let Some(writing) = self.writing.try_lock() else { return Ok(()) };
+        match self.write_pending(&writing) {
             // The entries stay in memory until the next attempt.
             Err(error) if crate::error::is_out_of_space(&error) => Ok(()),
             written => written,
@@ -285,23 +292,27 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Writes what is pending, unless the log has removed the file.
     pub(crate) fn flush(&self) -> io::Result<()> {
-        let mut state = self.state.write();
-        if state.pending.is_empty() || self.file.is_removed() {
-            Ok(())
-        } else {
-            self.write_pending(&mut state)
-        }
+        let writing = self.writing.lock();
+        if self.file.is_removed() { Ok(()) } else { self.write_pending(&writing) }
     }
 
-    fn write_pending(&self, state: &mut State<E>) -> io::Result<()> {
-        let mut bytes = Vec::with_capacity(state.pending.len() * E::BYTES);
+    /// Writes the entries that are pending now. Those that are added in the meantime stay pending.
+    fn write_pending(&self, _writing: &MutexGuard<'_, ()>) -> io::Result<()> {
+        let state = self.state.read();
+        let count = state.pending.len();
+        if count == 0 {
+            return Ok(());
+        }
+        let mut bytes = Vec::with_capacity(count * E::BYTES);
         state.pending.iter().for_each(|entry| entry.write_to(self.base_offset, &mut bytes));
         let position = (state.flushed * E::BYTES) as u64;
+        drop(state);
         self.file.get_or_create()?.write_all_at(&bytes, position)?;
-        state.flushed += state.pending.len();
+        let mut state = self.state.write();
+        state.flushed += count;
         state.sum = state.sum.wrapping_add(Digest::of::<E>(&bytes).sum);
-        state.last_flushed = state.pending.last().copied();
-        state.pending.clear();
+        state.last_flushed = Some(state.pending[count - 1]);
+        state.pending.drain(..count);
         state.unsynced = true;
         Ok(())
     }
@@ -339,6 +350,7 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Keeps the first `count` entries, and truncates the file to those of them that it holds.
     pub(crate) fn truncate(&self, count: usize) -> io::Result<()> {
+        let _writing = self.writing.lock();
         let mut state = self.state.write();
         self.is_damaged.fetch_and(count > 0, Ordering::Relaxed);
         state.rewrites += 1;
@@ -373,6 +385,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Replaces all entries without writing them. The file is removed, because it may be unreadable or have lost its
     /// name.
     pub(crate) fn replace(&self, entries: Vec<E>) -> io::Result<()> {
+        let _writing = self.writing.lock();
         let mut state = self.state.write();
         match self.file.disk().remove_file(&self.file.path()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

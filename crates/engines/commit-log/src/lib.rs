@@ -76,7 +76,7 @@ pub use listing::format::{ScrubPass, ScrubState};
 pub use load_progress::LoadProgress;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
-    Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
+    Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome, UnlinkedFiles,
 };
 pub use log_dir::checks::unlist_metadata_log;
 pub use log_dir::journal_replay::{OnDamage, ReplayOutcome};

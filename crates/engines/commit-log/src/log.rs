@@ -42,6 +42,7 @@ mod tiering;
 mod topic_id;
 mod truncate;
 mod unknown_batches;
+mod unlinked;
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -83,6 +84,7 @@ pub(crate) use snapshot_source::SnapshotSource;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
 pub use tiering::LocalStart;
+pub use unlinked::UnlinkedFiles;
 
 /// One partition's log, which has a single owner. The invariants of its fields hold while it is online.
 #[derive(Debug)]
@@ -378,7 +380,12 @@ impl Log {
         {
             file.release().during("truncate", || old.log.path())?;
         }
-        old.become_inactive()?;
+        if self.recovery_point() < self.log_end_offset() {
+            // The next checkpoint writes the indexes. Extending a file whose last page is not cached waits for a read.
+            old.close_indexes()?;
+        } else {
+            old.become_inactive()?;
+        }
         self.mark_roll()?;
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, base_offset, now)?);
         self.names.changed();

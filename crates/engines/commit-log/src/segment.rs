@@ -300,14 +300,26 @@ impl Segment {
         Ok(complete && self.index.is_flushed() && self.time_index.is_flushed() && self.txn_index.is_flushed())
     }
 
+    /// Completes the indexes of a segment that will not grow. Only the transaction index is written, because the
+    /// listing has the checksum of its file.
+    pub(crate) fn close_indexes(&self) -> Result<(), StorageError> {
+        self.close_time_index()?;
+        self.txn_index.flush().during("write", || self.txn_index.file().path())
+    }
+
     /// Writes the indexes for the last time and gives back their memory.
     pub(crate) fn become_inactive(&self) -> Result<(), StorageError> {
         self.close_time_index()?;
         self.flush_indexes()?;
+        self.shrink_indexes();
+        Ok(())
+    }
+
+    /// Gives back the memory of the entries that have been written.
+    pub(crate) fn shrink_indexes(&self) {
         self.index.shrink();
         self.time_index.shrink();
         self.txn_index.shrink();
-        Ok(())
     }
 
     /// Whether an index has no room for another entry (the time index keeps room for its closing entry).

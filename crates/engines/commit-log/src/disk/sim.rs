@@ -686,7 +686,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.run_interruption();
+        self.run_interruption(interruption::Call::ReadOrSync);
         let is_cold = self.inode(&mut self.state.lock()).is_cold;
         match if is_cold { 0 } else { self.read_at(buf, position)? } {
             0 => Err(io::ErrorKind::WouldBlock.into()),
@@ -695,6 +695,7 @@ impl DiskFile for SimFile {
     }
 
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.run_interruption(interruption::Call::Write);
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let mut bytes = Vec::with_capacity(bufs.iter().map(|buf| buf.len()).sum());
@@ -742,7 +743,7 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.run_interruption();
+        self.run_interruption(interruption::Call::ReadOrSync);
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let fails = state.is_aimed_at(&self.path) && strikes(&mut state.fail_sync);

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::{Millis, Monotonic, Offset};
 
-use super::Log;
+use super::{Log, UnlinkedFiles};
 use crate::config::Tiering;
 use crate::damage::DamageKind;
 use crate::error::{ReadError, StorageError};
@@ -37,23 +37,33 @@ impl Log {
     /// Applies retention: removes a prefix of segments, never past the high watermark. Returns how
     /// many. Files are renamed now and removed by [`Log::delete_job`] after `file.delete.delay.ms`.
     pub fn apply_retention(&mut self, now: Millis) -> Result<usize, StorageError> {
+        self.apply_retention_into(now, &mut UnlinkedFiles::default())
+    }
+
+    /// As [`Self::apply_retention`], for an owner that appends may be waiting for. The removed producer snapshots are
+    /// added to `unlinked`, which the caller drops after it has released the log.
+    pub fn apply_retention_into(
+        &mut self,
+        now: Millis,
+        unlinked: &mut UnlinkedFiles,
+    ) -> Result<usize, StorageError> {
         self.check_online()?;
         // A refresh replaces the segments that it began with, and would never end if they kept changing.
         if self.is_refreshing() && !self.is_disk_full() {
             return Ok(0);
         }
-        let result = self.retain_segments(now);
+        let result = self.retain_segments(now, unlinked);
         self.or_offline(result)
     }
 
-    fn retain_segments(&mut self, now: Millis) -> Result<usize, StorageError> {
+    fn retain_segments(&mut self, now: Millis, unlinked: &mut UnlinkedFiles) -> Result<usize, StorageError> {
         let log_start = self.log_start_offset();
         // Apache Kafka never deletes the active segment for this reason, but on a full disk it may hold all the space,
         // and the total retention of a tiered log has no other way to delete it.
         let log_end = (self.is_disk_full() || self.is_copying()).then(|| self.log_end_offset());
         let mut count =
             self.deletable(|_, next_base| Ok(next_base.or(log_end).is_some_and(|next| next <= log_start)))?;
-        let mut removed = self.delete_prefix(count, &"the log start offset", now)?;
+        let mut removed = self.delete_prefix(count, &"the log start offset", now, unlinked)?;
         let (retention_ms, retention_bytes) = match self.config.tiering {
             Some(Tiering::Copying { local_retention_ms, local_retention_bytes }) => {
                 (local_retention_ms, local_retention_bytes)
@@ -63,10 +73,11 @@ impl Log {
         };
         let local = if self.is_copying() { "local." } else { "" };
         count = self.past_size(retention_bytes)?;
-        removed +=
-            self.delete_expired(count, &format_args!("{local}retention.bytes={retention_bytes}"), now)?;
+        let rule = format_args!("{local}retention.bytes={retention_bytes}");
+        removed += self.delete_expired(count, &rule, now, unlinked)?;
         count = self.past_time(retention_ms, now)?;
-        Ok(removed + self.delete_expired(count, &format_args!("{local}retention.ms={retention_ms}"), now)?)
+        let rule = format_args!("{local}retention.ms={retention_ms}");
+        Ok(removed + self.delete_expired(count, &rule, now, unlinked)?)
     }
 
     /// Returns how many leading segments exceed a limit on the size. -1 is unlimited.
@@ -149,9 +160,10 @@ impl Log {
         count: usize,
         rule: &dyn Display,
         now: Millis,
+        unlinked: &mut UnlinkedFiles,
     ) -> Result<usize, StorageError> {
         if !self.is_copying() {
-            return self.delete_prefix(count, rule, now);
+            return self.delete_prefix(count, rule, now, unlinked);
         }
         if count == self.segments.len() {
             // Only a closed segment is copied.
@@ -162,7 +174,7 @@ impl Log {
         for count in (1..=count.min(tiered)).rev() {
             match self.keep_snapshot(self.segments[count].base_offset, now) {
                 Err(error) if error.is_full() || matches!(error, StorageError::Damaged { .. }) => {}
-                kept => return kept.and_then(|()| self.delete_prefix(count, rule, now)),
+                kept => return kept.and_then(|()| self.delete_prefix(count, rule, now, unlinked)),
             }
         }
         Ok(0)
@@ -203,6 +215,7 @@ impl Log {
         count: usize,
         rule: &dyn Display,
         now: Millis,
+        unlinked: &mut UnlinkedFiles,
     ) -> Result<usize, StorageError> {
         if count == 0 {
             return Ok(0);
@@ -240,6 +253,10 @@ impl Log {
         self.complete_changes();
         // Snapshots below the first segment are no longer needed. The snapshot at its base offset stays, because replay
         // of the first segment starts from it.
+        for snapshot in self.snapshots.iter().filter(|snapshot| **snapshot < new_base) {
+            unlinked
+                .hold(self.files().disk(), &self.path.join(names::offset_file(*snapshot, names::SNAPSHOT)));
+        }
         self.drop_snapshots(|snapshot| snapshot < new_base)?;
         Ok(removed_count)
     }

@@ -228,6 +228,9 @@ impl SyncJob {
         if self.kind == SyncKind::Checkpoint {
             for segment in &self.segments {
                 segment.flush_indexes()?;
+                if segment.base_offset != self.active_base {
+                    segment.shrink_indexes();
+                }
             }
         }
         if let Some(epochs) = &self.epochs {

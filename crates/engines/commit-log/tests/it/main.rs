@@ -22,6 +22,7 @@ mod replaced_files;
 mod retries;
 mod second_crash;
 mod snapshot_batches;
+mod stalls;
 mod support;
 mod tiering;
 mod time_limits;

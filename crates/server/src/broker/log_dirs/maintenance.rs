@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use ottla_commit_log::ReindexJob;
+use ottla_commit_log::{ReindexJob, UnlinkedFiles};
 use ottla_model::Uuid;
 use ottla_timers::Timer;
 use tokio::sync::mpsc;
@@ -189,11 +189,15 @@ pub async fn watch(
 }
 
 fn apply_retention(handle: &Arc<PartitionHandle>) {
-    handle.submit(|partition| {
-        if let Err(error) = partition.log.apply_retention(clock::now()) {
+    let unlinked = handle.run_blocking(|partition| {
+        let mut unlinked = UnlinkedFiles::default();
+        if let Err(error) = partition.log.apply_retention_into(clock::now(), &mut unlinked) {
             warn!(partition = %partition.handle.name, %error, "cannot apply retention");
         }
+        unlinked
     });
+    // This may wait for the disk, so it happens outside the shard.
+    drop(unlinked);
 }
 
 /// Expires state that the log no longer needs, deletes files whose delay has passed, and rebuilds damaged indexes.
