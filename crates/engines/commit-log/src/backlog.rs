@@ -17,7 +17,7 @@ use crate::view::LogStatus;
 pub use pace::{Pace, SyncSample};
 
 /// A segment counts from this fraction of the limit. A smaller sync is not worth its fixed cost.
-const STEPS_PER_LIMIT: u64 = 32;
+const STEPS_PER_LIMIT: u64 = 128;
 /// A larger sync shows that the segments grow quickly, or that the syncs are late. No rest follows it.
 const RESTING_STEPS_MAX: u64 = 3;
 /// A rest takes this many times as long as its sync.

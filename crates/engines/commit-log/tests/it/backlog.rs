@@ -11,7 +11,7 @@ use ottla_model::{Offset, TopicPartition, Uuid};
 
 use crate::support::*;
 
-/// A segment counts from 1 KiB.
+/// A segment counts from 256 bytes.
 const LIMIT_BYTES: u64 = 32 << 10;
 
 struct Fixture {
@@ -73,8 +73,8 @@ fn segment_with_the_most_unsynced_data_is_synced_once_all_exceed_the_limit() {
 
 #[test]
 fn logs_with_little_data_each_are_neither_reported_nor_synced() {
-    let mut fixture = Fixture::new(50, config());
-    fixture.logs.iter_mut().for_each(|log| _ = append(log, batch(1, 900, NOW.0)));
+    let mut fixture = Fixture::new(200, config());
+    fixture.logs.iter_mut().for_each(|log| _ = append(log, batch(1, 150, NOW.0)));
     assert_eq!(fixture.entries.try_iter().count(), 0);
 }
 
@@ -128,7 +128,7 @@ fn rest_follows_only_a_small_sync_and_is_short_even_after_a_stall() {
         let sync = SyncSample { synced_bytes, appended_bytes: 0, time: Duration::from_millis(ms) };
         Backlog::new(LIMIT_BYTES).rest_after(sync).as_millis()
     };
-    assert_eq!(rest_ms(1 << 10, 3), 6);
-    assert_eq!(rest_ms(1 << 10, 500), 20);
-    assert_eq!(rest_ms(4 << 10, 3), 0);
+    assert_eq!(rest_ms(256, 3), 6);
+    assert_eq!(rest_ms(256, 500), 20);
+    assert_eq!(rest_ms(1024, 3), 0);
 }
