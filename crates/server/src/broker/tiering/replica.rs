@@ -191,7 +191,9 @@ impl TieredReplica {
     pub async fn check_new_leader(&self, shared: &Shared) {
         if self.handle.awaited_epoch().is_some() {
             // The next round repeats a check that has failed, and reports the failure.
-            let _ = self.checks.run(shared, &self.handle, &self.missing).await;
+            if self.checks.run(shared, &self.handle, &self.missing).await.is_ok() {
+                self.wake.notify_one();
+            }
         }
     }
 
