@@ -138,6 +138,8 @@ pub struct Log {
     tiered_offset: Offset,
     /// Every segment that ends at or below it is durable with its indexes and its producer snapshot.
     closed_synced_offset: Offset,
+    /// The highest offset to which a checkpoint has begun to advance the recovery point, or 0.
+    checkpoint_end: Offset,
     /// When the log was loaded.
     loaded_at: Millis,
     /// Offsets of the `.snapshot` files there are, ascending.
@@ -380,7 +382,8 @@ impl Log {
         {
             file.release().during("truncate", || old.log.path())?;
         }
-        if self.recovery_point() < self.log_end_offset() {
+        // Apache Kafka trusts the indexes of a segment that ends at the recovery point.
+        if self.recovery_point().max(self.checkpoint_end) < self.log_end_offset() {
             // The next checkpoint writes the indexes. Extending a file whose last page is not cached waits for a read.
             old.close_indexes()?;
         } else {

@@ -291,6 +291,7 @@ impl Loader {
             own_name: NameChanges::new(options.is_new),
             visits: super::maintenance::Visits::NONE,
             generation: 0,
+            checkpoint_end: Offset::ZERO,
             deleted: Vec::new(),
             last_append: self.options.now,
             allocated_to: 0,

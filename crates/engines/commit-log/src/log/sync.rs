@@ -386,6 +386,7 @@ impl Log {
             job.name_changed(&self.path);
         }
         if kind == SyncKind::Checkpoint {
+            self.checkpoint_end = self.checkpoint_end.max(up_to);
             if std::mem::take(&mut self.epochs_dirty) {
                 job.epochs = Some(self.epochs_file.pending(&self.path, self.epochs.entries()));
                 job.name_changed(&self.path);

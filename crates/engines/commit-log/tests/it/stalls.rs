@@ -62,6 +62,16 @@ fn roll_at_the_recovery_point_writes_the_last_time_entry_at_once() {
 }
 
 #[test]
+fn roll_during_a_checkpoint_of_the_whole_segment_writes_the_last_time_entry_at_once() {
+    let (disk, _dir, mut log) = new_log(&LogConfig { index_interval_bytes: 4096, ..small_segments() });
+    (0..5).for_each(|_| append_one(&mut log));
+    let outcome = log.sync_job(SyncKind::Checkpoint).unwrap().run();
+    append_one(&mut log);
+    log.complete_sync(outcome).unwrap();
+    assert_eq!((log.recovery_point(), read(&disk, TIME_INDEX).len()), (Offset(5), 12));
+}
+
+#[test]
 fn append_continues_while_a_checkpoint_writes_the_index() {
     let (disk, dir, mut log) = new_log(&LogConfig { segment_bytes: 1 << 20, ..small_segments() });
     (0..3).for_each(|_| append_one(&mut log));
