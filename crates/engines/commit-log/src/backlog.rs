@@ -18,8 +18,8 @@ pub use pace::{Pace, SyncSample};
 
 /// A segment counts from this fraction of the limit. A smaller sync is not worth its fixed cost.
 const STEPS_PER_LIMIT: u64 = 128;
-/// A larger sync shows that the segments grow quickly, or that the syncs are late. No rest follows it.
-const RESTING_STEPS_MAX: u64 = 3;
+/// A segment with more steps shows that the load is high, or that the syncs are late. The syncs then have no rests.
+const RESTING_STEPS_MAX: u64 = 4;
 /// A rest takes this many times as long as its sync.
 const REST_FACTOR: u32 = 2;
 const REST_MAX: Duration = Duration::from_millis(20);
@@ -123,19 +123,9 @@ impl Backlog {
         if !is_over_limit && self.entries[first].state == SegmentState::Active {
             return None;
         }
+        let has_rest = syncs.iter().all(|sync| sync.bytes <= RESTING_STEPS_MAX * self.step_bytes);
         self.entries.swap_remove(first);
-        Some(syncs.swap_remove(first))
-    }
-
-    /// Returns how long to wait between `sync` and the next one.
-    ///
-    /// Many partitions with an even load all become due together, and their small syncs would saturate the disk like
-    /// one large sync. If the rests let the segments grow, the syncs get larger, and the rests end.
-    pub fn rest_after(&self, sync: SyncSample) -> Duration {
-        if sync.synced_bytes > RESTING_STEPS_MAX * self.step_bytes {
-            return Duration::ZERO;
-        }
-        REST_MAX.min(REST_FACTOR * sync.time)
+        Some(PacedSync { has_rest, ..syncs.swap_remove(first) })
     }
 }
 
@@ -150,7 +140,7 @@ impl BacklogEntry {
         let (log, file) = (self.log.upgrade()?, self.file.upgrade()?);
         let bytes = file.unsynced_bytes();
         let bytes_min = if self.state == SegmentState::Rolled { 1 } else { step_bytes };
-        (bytes >= bytes_min && !log.is_offline()).then_some(PacedSync { log, file, bytes })
+        (bytes >= bytes_min && !log.is_offline()).then_some(PacedSync { log, file, bytes, has_rest: false })
     }
 }
 
@@ -161,6 +151,7 @@ pub struct PacedSync {
     log: Arc<LogStatus>,
     file: Arc<FileHandle>,
     bytes: u64,
+    has_rest: bool,
 }
 
 impl PacedSync {
@@ -169,9 +160,17 @@ impl PacedSync {
         self.bytes
     }
 
+    /// Returns how long to wait after this sync has taken `time`, or `None` if a segment has much unsynced data.
+    ///
+    /// Many partitions with an even load all become due together, and their small syncs would saturate the disk like
+    /// one large sync. If the rests let the segments grow, the rests end.
+    pub fn rest_after(&self, time: Duration) -> Option<Duration> {
+        self.has_rest.then(|| REST_MAX.min(REST_FACTOR * time))
+    }
+
     /// Blocks until the data is on stable storage. After an error the log is offline, and every later sync of the file
     /// fails.
-    pub fn run(self) -> Result<(), StorageError> {
+    pub fn run(&self) -> Result<(), StorageError> {
         let synced = self.file.sync_if_dirty().during("sync", || self.file.path());
         synced.inspect_err(|error| self.log.go_offline(error))
     }

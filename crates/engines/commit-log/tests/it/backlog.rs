@@ -4,9 +4,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
-use ottla_commit_log::{
-    Backlog, BacklogEntry, Log, LogConfig, LogDir, PacedSync, SimDisk, SyncKind, SyncSample,
-};
+use ottla_commit_log::{Backlog, BacklogEntry, Log, LogConfig, LogDir, PacedSync, SimDisk, SyncKind};
 use ottla_model::{Offset, TopicPartition, Uuid};
 
 use crate::support::*;
@@ -123,12 +121,12 @@ fn failed_sync_takes_the_log_offline_and_is_not_repeated() {
 }
 
 #[test]
-fn rest_follows_only_a_small_sync_and_is_short_even_after_a_stall() {
-    let rest_ms = |synced_bytes, ms| {
-        let sync = SyncSample { synced_bytes, appended_bytes: 0, time: Duration::from_millis(ms) };
-        Backlog::new(LIMIT_BYTES).rest_after(sync).as_millis()
-    };
-    assert_eq!(rest_ms(256, 3), 6);
-    assert_eq!(rest_ms(256, 500), 20);
-    assert_eq!(rest_ms(1024, 3), 0);
+fn short_rest_follows_a_sync_only_while_no_segment_has_much_unsynced_data() {
+    let mut fixture = Fixture::new(40, config());
+    (0..40).for_each(|log| _ = append(&mut fixture.logs[log], batch(1, 900, NOW.0)));
+    let ms = Duration::from_millis;
+    let small = fixture.take_due().unwrap();
+    assert_eq!([small.rest_after(ms(3)), small.rest_after(ms(500))], [Some(ms(6)), Some(ms(20))]);
+    fixture.write_kib(0, 4);
+    assert_eq!(fixture.take_due().unwrap().rest_after(ms(3)), None);
 }

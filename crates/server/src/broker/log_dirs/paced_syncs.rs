@@ -40,16 +40,23 @@ impl PacedSyncs {
     /// Runs the syncs until `stop` is signalled or dropped, or the directory fails. Blocks its thread.
     pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>) {
         while let Some(sync) = self.next_due(&mut stop).await {
-            let (began, synced_bytes) = (Instant::now(), sync.bytes());
+            let began = Instant::now();
             loops::await_sync_time().await;
             if let Err(error) = sync.run() {
                 return self.log_dirs.fail(self.dir_id, &error);
             }
-            let sync =
-                SyncSample { synced_bytes, appended_bytes: self.receive_entries(), time: began.elapsed() };
-            let waited = match self.pace.is_behind_after(sync) {
-                true => self.pause_during_burst(&mut stop).await,
-                false => sleep(self.backlog.rest_after(sync), &mut stop).await,
+            let sample = SyncSample {
+                synced_bytes: sync.bytes(),
+                appended_bytes: self.receive_entries(),
+                time: began.elapsed(),
+            };
+            let rest = sync.rest_after(sample.time);
+            drop(sync);
+            let waited = match rest {
+                // The time of a small sync is mostly its fixed cost, and says little about the disk's rate.
+                Some(rest) => sleep(rest, &mut stop).await,
+                None if self.pace.is_behind_after(sample) => self.pause_during_burst(&mut stop).await,
+                None => ControlFlow::Continue(()),
             };
             if waited.is_break() {
                 return;
