@@ -91,7 +91,7 @@ pub(crate) struct Listing {
     pub has_new_logs: bool,
     /// The logs whose stored entries are from the exact listing of another directory, each with that directory.
     pub adopted: BTreeMap<TopicPartition, Weak<DirShared>>,
-    /// The log directory of each log that another one has adopted.
+    /// For each log that an operator has moved out of this directory, the log directory that has adopted it.
     pub moved_to: BTreeMap<TopicPartition, PathBuf>,
 }
 

@@ -304,7 +304,8 @@ impl LogDir {
         };
         // The file also shows that a broker has used the directory.
         if is_unused || loaded.logs.iter().any(is_shorter) {
-            // A lost end needs its evidence until the listing has it.
+            // For a log that has lost its end, keep the old high watermark in the checkpoint. It is the only evidence
+            // of the loss until the listing records it.
             let committed = |log: &LogStatus| log.lost_end().map_or(log.high_watermark(), |lost| lost.end);
             unless_disk_full(self.write_high_watermarks(committed))?;
         }

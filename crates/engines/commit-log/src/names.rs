@@ -30,7 +30,7 @@ pub const OUTDATED: &str = "00000000000000000000.outdated";
 pub const REPAIR_SPOOL: &str = ".repair.deleted";
 /// The list of what a log directory should contain.
 pub const CHECKS: &str = ".ottla-checks";
-/// The logs that have been created since that list was written.
+/// The file that names the logs which were created after `.ottla-checks` was last written.
 pub const NEW_LOGS: &str = ".ottla-checks.new";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";

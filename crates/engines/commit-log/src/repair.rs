@@ -42,7 +42,8 @@ pub struct Repair {
     patches: Vec<Patch>,
     /// Set if the spool replaces all segments below this offset.
     prefix_end: Option<Offset>,
-    /// Set if this refreshes an outdated log, to the number of its marks.
+    /// Set if this repair refreshes an outdated log. The value is the log's number of marks when the refresh began; a
+    /// further mark voids the refresh.
     refreshes: Option<u32>,
     outcomes: Outcomes,
     _guard: exclusion::RewriteGuard,

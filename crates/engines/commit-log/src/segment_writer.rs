@@ -37,7 +37,8 @@ impl SegmentWriter {
         let (files, path) = (other.log.cache(), other.log.path());
         let dir = path.parent().unwrap_or(&path);
         let new = || Segment::new(files, dir, base_offset, names::CLEANED, SegmentSizes::default(), created);
-        // An interrupted attempt may have left something. The handles of removed files cannot be written.
+        // Remove the files that an interrupted attempt may have left. That needs a separate `Segment`, because the
+        // handles of removed files cannot be written.
         new().remove_files()?;
         let segment = Arc::new(new());
         let writer = Self {

@@ -25,7 +25,7 @@ impl LogStartStore for DirShared {
         if is_stored || self.listing.lock().is_closed {
             return Ok(());
         }
-        // Deleting records is the way out of a full disk.
+        // A full disk must not fail this, because deleting records is how an operator frees space.
         unless_disk_full(self.write_log_starts(&mut on_disk)).inspect_err(|error| {
             if error.is_disk_fault() {
                 log.go_offline(error)
@@ -86,11 +86,13 @@ impl DirShared {
         let logs: Vec<_> = self.logs.lock().values().cloned().chain(metadata_log).collect();
         let stored = listing.stored.get_or_insert_with(|| self.read_checks());
         let mut file = ChecksFile { shutdown: shutdown.or(stored.shutdown), ..stored.clone() };
-        // In a closed listing, a run shows that a start has removed the marker, and no other program.
+        // A clean shutdown writes no run id. A run id in such a listing then shows that Ottla's next start, and no
+        // other program, has removed the shutdown's marker.
         file.run.take_if(|_| shutdown.is_some());
         let (disk, mut marked) = (self.context.files.disk(), Vec::new());
         for log in logs {
-            // This comes first, so that the entry has the results of these changes.
+            // Read the markers before the entry, so that the entry includes the results of all the changes that they
+            // record.
             let (complete, is_unmarked, has_swap) = {
                 let markers = &log.integrity.state.lock().markers;
                 (
@@ -102,12 +104,14 @@ impl DirShared {
             file.run.take_if(|_| is_unmarked);
             let Some(mut entry) = list(&log, starts) else { continue };
             if has_swap {
-                // A swap that a power failure undid would contradict the entry. The log's own sync reports any error.
+                // Make the swap of segments durable first. If a power failure undid it, the files would contradict the
+                // entry. An error is ignored here, because the log's own sync reports it.
                 let _ = disk.sync_dir(&self.path.join(log.partition.to_string()));
             }
             marked.extend((complete > 0).then(|| (log.clone(), complete, has_swap)));
             if log.is_metadata_log() {
-                // The high watermark is low after a restart, and the quorum closes its log before the directory closes.
+                // Never lower the listed end to a high watermark that is still low after a restart. The entry is also
+                // stored for later writes, because the quorum closes its log before the directory closes.
                 let known = stored.logs.get(&log.partition).map_or(Offset::ZERO, |known| known.synced_end);
                 entry.synced_end = entry.synced_end.max(known.min(log.log_end_offset()));
                 stored.logs.insert(log.partition.clone(), entry.clone());
@@ -134,7 +138,8 @@ impl DirShared {
             markers.complete -= count;
             drop(state);
             if has_swap {
-                // A marker that returned would excuse an older copy of its segment.
+                // Make the removal durable. If the marker reappeared after a power failure, an older copy of its
+                // segment would be accepted.
                 let _ = disk.sync_dir(&dir);
             }
         }
@@ -149,7 +154,8 @@ impl DirShared {
         let (disk, path) = (self.context.files.disk(), self.path.join(CHECKS));
         listing.written = None;
         match write_file_atomically(disk, &path, text.as_bytes()).during("write", || path.clone()) {
-            // An outdated file would lower the log start offsets.
+            // The disk has no room for the new listing, so remove the old one. At the next start it would lower the log
+            // start offsets.
             Err(error) if error.is_full() => {
                 [temporary_path(&path), path].iter().try_for_each(|it| remove_if_there(disk, it))?
             }

@@ -1,6 +1,7 @@
 //! Reads and writes the offset checkpoints, with a checksum for each.
 //!
-//! Apache Kafka reads those files, so the checksum is in the name of an empty one. Renaming it needs no further sync.
+//! Apache Kafka reads the checkpoints, so their format cannot change. Each checksum is therefore stored in the name of
+//! a separate, empty file. Renaming that file needs no sync beyond the checkpoint's own.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -20,7 +21,8 @@ pub(crate) enum Checksum {
     #[default]
     Missing,
     Right,
-    /// The file is damaged, another program has written it, or a crash has come between the two renames.
+    /// The checksum differs. The checkpoint is damaged, another program has written it, or a crash came between the
+    /// rename of the checkpoint and that of its checksum file.
     Wrong,
 }
 

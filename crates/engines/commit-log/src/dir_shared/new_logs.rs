@@ -1,7 +1,8 @@
-//! The logs that have been created since the listing was written, which takes up to a second.
+//! The logs that have been created since the listing was last written. It takes up to a second until a new log is
+//! listed.
 //!
-//! Without them, a start after a kill could not tell a log that is lost from one that was never created. Their names
-//! are appended to `.ottla-checks.new` without a sync, so the file counts only if the page cache was kept.
+//! Without this record, a start after a kill could not tell a lost log from one that was never created. The names are
+//! appended to `.ottla-checks.new` without a sync, so the file is trusted only if the page cache has survived.
 
 use std::collections::BTreeSet;
 

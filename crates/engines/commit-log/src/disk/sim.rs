@@ -161,7 +161,7 @@ impl SimDisk {
         self.state.lock().aimed_at = Some(path.to_owned());
     }
 
-    /// Returns whether a sync or a write has yet to fail.
+    /// Returns whether an injected failure of a sync or a write is still pending, because no call has triggered it yet.
     pub fn is_armed(&self) -> bool {
         let state = self.state.lock();
         state.fail_sync.or(state.fail_write).is_some()

@@ -112,7 +112,8 @@ impl ScrubJob {
         if self.is_done {
             self.indexes.mark_wrong(&self.scan);
             self.scan.record_compaction();
-            // The scrub has read the file with the segment's name, and a descriptor may still be that of a damaged one.
+            // The scrub has verified the file that now has the segment's name. An open descriptor may still refer to an
+            // earlier, damaged file, so reopen it.
             if !self.scan.origin.segment.has_damage() {
                 self.scan.origin.reopen();
             }

@@ -1,4 +1,5 @@
-//! Markers of the changes to a log since its last listing, with which that listing stays exact after a crash.
+//! Markers that record the changes to a log since its listing was last written. With them, that listing is still exact
+//! after a crash.
 //!
 //! A marker is an empty file in the log's directory. It is created before the change, and is removed after the first
 //! listing that has the result.
@@ -19,7 +20,8 @@ pub(crate) enum Change {
     End(Offset),
     /// The segments from `start` to `end` may end with gaps. The first has at least `size` bytes.
     Gaps { start: Offset, end: Offset, size: u64 },
-    /// A damaged journal had records up to this offset, or with [`Offset::MAX`] past the log end.
+    /// A damaged journal had records up to this offset. [`Offset::MAX`] means that it may have had records past the log
+    /// end.
     Journal(Offset),
     /// The segment at this offset has batches from the journal, because their own file is missing or too short.
     Stranded(Offset),
@@ -29,7 +31,7 @@ pub(crate) enum Change {
 #[derive(Debug, Default)]
 pub(crate) struct Markers {
     pub all: Vec<Change>,
-    /// How many of them belong to changes that are published.
+    /// The number of markers, from the start of `all`, whose changes are complete and published.
     pub complete: usize,
     /// Whether a change without a marker is in progress.
     pub is_unmarked: bool,
@@ -62,8 +64,9 @@ impl Change {
         dir.join(offset_file(offset, &format!(".{rest}{UNLISTED}")))
     }
 
-    /// Creates the marker. A file system keeps the order of names in a directory, so only one that precedes another
-    /// kind of change needs a sync.
+    /// Creates the marker file. A file system persists the changes to a directory's names in order, so a marker needs
+    /// no sync if its change only creates, renames or deletes files. A marker that precedes a change to a file's
+    /// content is synced.
     pub fn mark(self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         disk.open(&self.path(dir), OpenMode::Create).during("create", || self.path(dir))?;
         match self {

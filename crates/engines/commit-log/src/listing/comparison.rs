@@ -6,19 +6,21 @@ use super::changes::Change;
 use super::format::{ListedLog, ListedSegment};
 use crate::segment::Segment;
 
-/// What a load has learned beyond the entry of its log.
+/// The conclusions that a load draws from a log's listed entry, its markers and its files.
 #[derive(Default)]
 pub(crate) struct Comparison {
     /// Whether the entry and `changes` account for all offsets that were removed on purpose.
     pub is_exact: bool,
     pub changes: Vec<Change>,
-    /// An offset that the log has reached in a way that its last stop cannot have undone.
+    /// An offset that the log is known to have reached. The last shutdown or crash cannot have removed the records
+    /// below it.
     pub reached: Offset,
     /// The end of the committed records that the log lacks, if other replicas may have them.
     pub lost_end: Offset,
-    /// The base offset of the empty segment that stands for missing first ones.
+    /// The base offset of the empty segment that was created in place of the log's missing first segments.
     pub lost_start: Option<Offset>,
-    /// The base offset of the segment after each gap whose file may have reached past the log's end.
+    /// The end offsets of the open-ended gaps. Each such gap is a lost file that may also have had records past the
+    /// log's present end. A gap's end offset is the base offset of the next segment.
     pub open_ends: Vec<Offset>,
     /// The base offsets of the recovered segments at whose end a transaction is open.
     pub in_transaction: Vec<Offset>,
@@ -34,7 +36,7 @@ impl Comparison {
             .unwrap_or(Offset::MAX)
     }
 
-    /// Returns the base offsets of the segments that replay has created.
+    /// Returns the base offsets of the segments that the journal's replay has created for stranded batches.
     pub fn stranded(&self) -> impl Iterator<Item = Offset> {
         self.changes.iter().filter_map(|it| if let Change::Stranded(base) = it { Some(*base) } else { None })
     }
@@ -53,7 +55,8 @@ impl Comparison {
         })
     }
 
-    /// Returns whether a gap between `segment` and the next one at `next` would be a new loss.
+    /// Returns whether a gap between `segment` and the next segment, at `next`, would prove a new loss. That needs an
+    /// exact entry, and neither the entry nor a marker may explain the gap.
     pub fn proves_loss(&self, listed: Option<&ListedLog>, segment: &Segment, next: Offset) -> bool {
         let (base, bytes) = (segment.base_offset, segment.size_bytes());
         let is_listed = matches!(listed.map(|it| it.segments_in(base..Offset::MAX)), Some([own, after, ..]) if (own.base_offset, after.base_offset) == (base, next) && own.size <= bytes);

@@ -21,7 +21,8 @@ const STALENESS: [Staleness; 3] = [Staleness::Current, Staleness::LacksBatches, 
 pub(crate) struct ChecksFile {
     /// The broker epoch of the clean shutdown that wrote the file.
     pub shutdown: Option<BrokerEpoch>,
-    /// The process that has marked every change since. It ends each `log` line, where earlier releases ignore it.
+    /// The id of the process that wrote the file, if it leaves a marker for every later change. It is stored at the end
+    /// of each `log` line, where earlier releases ignore it.
     pub run: Option<u64>,
     pub logs: BTreeMap<TopicPartition, ListedLog>,
 }
@@ -179,7 +180,7 @@ impl ListedLog {
 }
 
 impl ChecksFile {
-    /// Makes the entries agree with any checkpoint of log start offsets.
+    /// Discards the listed log start offsets, so that the checkpoint's offsets apply whatever they are.
     pub fn forget_log_starts(&mut self) {
         self.logs.values_mut().for_each(|log| log.log_start = Offset::MAX);
     }

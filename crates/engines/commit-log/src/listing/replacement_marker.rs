@@ -1,7 +1,8 @@
 //! The marker of a log that has replaced a lost one, so that its end is no evidence of where the partition has ended.
 //!
 //! It is an empty file, `<end of the log>.<offset that the lost log has reached>.replacement`. It stays until the
-//! replica leads or follows. A later batch voids it, which an operator has restored or another program has written.
+//! replica leads or follows. It is void if the log has grown past that end, because an operator has restored batches or
+//! another program has written some.
 
 use std::path::Path;
 

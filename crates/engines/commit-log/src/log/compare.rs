@@ -1,7 +1,8 @@
 //! Compares a log that is being loaded with its entry in `.ottla-checks`.
 //!
-//! An exact entry proves that missing offsets are lost. Another program may have changed the log since any other entry
-//! was written, so a difference is then only a reason to check the batches.
+//! An entry is *exact* if it accounts, together with the log's markers, for all offsets that were removed on purpose.
+//! It then proves that any other missing offsets are lost. If an entry is not exact, another program may have changed
+//! the log since, so a difference is only a reason to check the batches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -55,12 +56,13 @@ impl Loader {
         }
     }
 
-    /// Returns the entry if a clean shutdown has written it, so that it has every byte.
+    /// Returns the log's entry if the last shutdown was clean. Such an entry has the final size of every segment.
     pub(crate) fn exactly_listed(&self) -> Option<&ListedLog> {
         self.listed.as_ref().filter(|_| self.options.clean)
     }
 
-    /// Takes the lower of the two log start offsets. A higher one would make the followers delete records too.
+    /// Uses the listed log start offset if it is lower than the checkpoint's. A log start offset that is too high would
+    /// make the followers delete records too.
     pub(crate) fn check_log_start(&mut self) {
         let Some(listed) = self.listed.as_ref().map(|listed| listed.log_start) else { return };
         if listed < self.options.log_start {
@@ -77,8 +79,8 @@ impl Loader {
         }
     }
 
-    /// Creates an empty segment in place of missing first ones, so that they are a gap and the log start offset stays.
-    /// Returns whether it has.
+    /// Creates an empty segment in place of the log's first segments, if they are missing. Their offsets then form a
+    /// gap, and the log start offset does not move. Returns whether it has created the segment.
     pub(crate) fn replace_missing_start(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
         let first = entries.iter().find_map(|entry| parse_offset_file(&entry.name, names::LOG));
         let Some(listed) = self.listed.as_ref().filter(|_| self.comparison.is_exact) else {
@@ -93,7 +95,8 @@ impl Loader {
             return Ok(false);
         };
         let is_missing = match first {
-            // Other base offsets are those of another replica's directory.
+            // The first segment must belong to this replica. An unknown base offset means that the directory was copied
+            // from another replica.
             Some(first) => {
                 let is_own = listed.segment(first).is_some()
                     || !self.options.clean && first >= listed.synced_end
@@ -108,14 +111,15 @@ impl Loader {
         let (files, now) = (&self.dir.context.files, self.options.now);
         Segment::new(files, &self.path, base_offset, "", SegmentSizes::default(), now).remove_files()?;
         let path = Segment::create(files, &self.path, base_offset, now)?.log.path();
-        // Retention must neither delete the gap early, nor keep the later segments for it.
+        // Give the empty segment the modification time of the next segment. Retention then neither deletes the gap
+        // early, nor keeps the later segments because of it.
         let modified = first.map_or(Ok(now.0), |first| {
             self.disk().modified_ms(&self.path.join(offset_file(first, names::LOG)))
         });
         modified.and_then(|ms| self.disk().set_modified_ms(&path, ms)).during("stat", || path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         match first {
-            // After the tier's records, this is a gap in the middle of the log.
+            // If the tier has earlier records, the gap is in the middle of the log, and not at its start.
             Some(_) if self.config.tiering.is_some() && self.options.log_start < base_offset => {}
             Some(_) => self.comparison.lost_start = Some(base_offset),
             None => self.note_missing_segment(base_offset),
@@ -142,7 +146,8 @@ impl Loader {
         let mut has_changed = false;
         for at in 1..listed.segments.len() {
             let (earlier, [lost, ..]) = listed.segments.split_at_mut(at) else { continue };
-            // Recovery rebuilds the index of the last segment that is left.
+            // A missing segment after the last remaining one needs no merge, because recovery rebuilds the index of
+            // that last segment.
             let is_gap = Some(lost.base_offset) < last;
             if lost.txn_digest.entries == 0 || !is_gap || size_of(lost.base_offset).is_some() {
                 continue;
@@ -161,8 +166,8 @@ impl Loader {
         Ok(has_changed)
     }
 
-    /// Sets aside each copy of a segment from before its last cleaning, which leaves a gap. It could have records whose
-    /// tombstones or abort markers are gone.
+    /// Sets aside each segment that is an older copy from before its last cleaning, which leaves a gap. Such a copy
+    /// could have records whose tombstones or abort markers have since been removed.
     pub(crate) fn replace_uncleaned_copies(&mut self) -> Result<(), StorageError> {
         let Some(listed) =
             self.listed.as_ref().filter(|it| self.config.cleanup_compact && it.damage.is_empty())
@@ -257,7 +262,7 @@ impl Log {
         }
         for damage in listed.damage.iter().filter(|it| it.offsets.end > self.segments()[0].base_offset) {
             let segment = &self.segments()[holder(self.segments(), damage.offsets.start)];
-            // The page cache may still have the right bytes.
+            // Read past the page cache, which may still have the right bytes and would hide the damage on the disk.
             let mut scan = Origin::new(self, segment).scan_from(damage.offsets.start, Reads::Direct)?;
             while scan.at().offset < damage.offsets.end && scan.next()?.is_some() {}
             segment.update_damage(|ranges| {
@@ -316,7 +321,8 @@ impl Log {
         let lacks_aborts = changed.iter().map(|it| it.txn_digest.entries).sum::<usize>()
             > (if changed.first() == own { segment.txn_index.len() } else { 0 })
             || own.is_some_and(|it| it.txn_digest.entries > segment.txn_index.len());
-        // A restored file has taken over a part of the gap, but not the index that covered it.
+        // An operator has restored an unlisted segment that fills a part of the gap. Its transaction index does not
+        // cover the rest of that gap.
         let is_restored = own.is_none() && known.is_some();
         if (lacks_aborts || is_restored || own.is_some_and(|it| it.is_txn_index_damaged))
             && segment.has_damage()

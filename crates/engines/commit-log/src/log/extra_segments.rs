@@ -1,7 +1,7 @@
-//! Segments that a clean shutdown has not listed, among those that it has.
+//! Finds segments that overlap the listed ones, although the clean shutdown has not listed them.
 //!
-//! Copying a directory onto an older copy of itself leaves them, because compaction merges segments under the name of
-//! the first. They would hide intact batches, and bring back deleted keys.
+//! Such segments remain when a directory is copied over an older copy of itself, because compaction merges segments
+//! under the name of the first. If they were loaded, they would hide intact batches and bring back deleted keys.
 
 use ottla_model::Offset;
 

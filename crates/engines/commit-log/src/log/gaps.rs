@@ -30,7 +30,7 @@ use crate::segment::{Segment, Staleness};
 pub(super) struct Gaps {
     /// The first gap that may be lost data.
     pub unconfirmed: Option<Offset>,
-    /// The first of those that compaction does not explain.
+    /// The first unconfirmed gap that compaction does not explain.
     pub unexplained: Option<Offset>,
     /// The first gap that is known to be lost data. It is never before `unconfirmed`.
     pub lost_tail: Option<Offset>,
@@ -106,8 +106,8 @@ impl Loader {
         Ok(gaps)
     }
 
-    /// Records a gap that an only replica will keep as a loss, if it may have had the marker of a transaction. The
-    /// producer's next marker would otherwise decide that transaction too.
+    /// Records a gap as a loss if an only replica keeps it and a transaction was open before it. The gap may have held
+    /// that transaction's marker. Without this record, the producer's next marker would decide that transaction too.
     fn hold_open_transactions(&self, segment: &Segment, gap: Range<Offset>) {
         // With fsync no record after the gap was acknowledged, so the leader truncates there.
         let keeps_gap = self.options.is_only_replica && !self.options.is_fsync;

@@ -166,8 +166,9 @@ impl Loader {
     }
 }
 
-/// Returns the least end of an open-ended loss after `end`. Each open transaction may have ended in it, and needs an
-/// offset for its marker, or its producer's next marker would decide it.
+/// Returns the lowest possible end of an open-ended loss that begins at `end`. It leaves one offset for each open
+/// transaction, which may have ended in the lost range. Without a marker of its own, such a transaction would be
+/// decided by its producer's next marker.
 fn room_for_markers(end: Offset, producers: &ProducerStates) -> Offset {
     end + producers.open_transactions().len().max(1) as i64
 }
@@ -196,7 +197,8 @@ impl Log {
     /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what
     /// followed its end. After an error the log is offline.
     pub fn stop_at_unknown_end(&mut self, now: Millis) -> Result<(), StorageError> {
-        // A crash has come between the range and the removal of the marker.
+        // The lost range already exists. A crash came after it was added, and before the replacement's marker was
+        // removed.
         if self.check_end_is_known().is_err() {
             return self.forget_lost_end();
         }
@@ -245,8 +247,8 @@ impl Log {
         Ok(())
     }
 
-    /// Keeps the fact of an open-ended loss, before the tier replaces the segments. The tier does not show where the
-    /// lost log has ended. After an error the log is offline.
+    /// Preserves an open-ended loss as a replacement marker, before the tier replaces the segments that record it. The
+    /// tier does not show where the lost log ended. After an error the log is offline.
     pub fn keep_unknown_end(&mut self) -> Result<(), StorageError> {
         if self.check_end_is_known().is_ok() || self.is_replacement() {
             return Ok(());

@@ -69,7 +69,7 @@ impl Log {
         self.or_offline(dropped)
     }
 
-    /// Takes the log as it is for current. After an error the log is offline.
+    /// Clears the outdated state, so that the log counts as current as it is. After an error the log is offline.
     pub fn forget_outdated(&mut self) -> Result<(), StorageError> {
         self.is_outdated = false;
         self.integrity.state.lock().outdated = None;

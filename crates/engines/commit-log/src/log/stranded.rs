@@ -19,7 +19,8 @@ use crate::segment::{Segment, SegmentSizes};
 const COPY_BYTES: u64 = 1 << 20;
 
 impl ListedLog {
-    /// Returns whether the segment at `base_offset` has batches that the journal has kept of a lost file.
+    /// Returns whether the segment at `base_offset` holds stranded batches, which the journal has saved from a lost
+    /// file.
     pub(super) fn is_stranded(&self, base_offset: Offset) -> bool {
         self.damage.iter().any(|it| it.proof == Proof::OpenEndedLoss && it.offsets.end == base_offset)
             && self.segment(base_offset).is_some_and(|it| it.size > 0)
@@ -27,8 +28,11 @@ impl ListedLog {
 }
 
 impl Loader {
-    /// Keeps the new segments of stranded batches aside, unless the log is an only replica. With them it could win an
-    /// election, although it lacks the leader epochs by which to repair its gap. Returns whether there were any.
+    /// Sets the new segments of stranded batches aside, unless the log is an only replica. Returns whether there were
+    /// any.
+    ///
+    /// With those segments the replica could win an election, although it lacks the leader epochs that a repair of its
+    /// gap needs.
     pub(super) fn set_aside_stranded_segments(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
         // A log that was created just before the crash has no entry.
         if self.options.is_only_replica || self.listed.is_some() && !self.comparison.is_exact {

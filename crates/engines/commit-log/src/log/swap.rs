@@ -99,7 +99,7 @@ impl Log {
         recorded.and_then(|()| self.dir.checkpoint_checks())
     }
 
-    /// Lists the files with the bytes that a repair has given up among the kept files.
+    /// Registers the files that hold the bytes which a repair has given up, so that they are listed as kept files.
     pub(crate) fn remember_kept_files(&self, paths: impl Iterator<Item = PathBuf>) {
         self.dir.kept.lock().extend(paths);
     }

@@ -232,7 +232,8 @@ impl Log {
 
 /// Truncates the files of one segment at `position`, so that they hold only batches below `offset`.
 pub(super) fn truncate_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), StorageError> {
-    // The segment is about to be appended to. What it keeps of a missing file is a damaged range.
+    // The segment is about to be appended to, so recreate its file if it is missing. The part that the truncation keeps
+    // is then a damaged range.
     let file = segment.log.get_or_create().during("open", || segment.log.path())?;
     segment.expire_txn_index_check();
     // This marks a wrong index, which would be truncated at the wrong entry.

@@ -1,7 +1,8 @@
-//! Delays the producers that may have batches in a range without which the producer states were built.
+//! Delays the producers whose state may be incomplete, because the producer states were built without the batches of a
+//! damaged range.
 //!
-//! The retry of such a batch has the expected sequence, or looks like a new producer's first batch. Only a known batch
-//! after the range proves that a producer's state is complete.
+//! A retry of a batch in that range would be accepted as new: it has the expected sequence number, or looks like a new
+//! producer's first batch. Only a known batch after the range proves that a producer's state is complete.
 
 use ottla_model::Offset;
 use ottla_record::BatchHeader;

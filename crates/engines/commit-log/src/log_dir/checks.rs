@@ -38,13 +38,14 @@ impl LogDir {
         self.shared.checkpoint_checks()
     }
 
-    /// Identifies the process, which makes the listing exact after its crash. It must precede [`Self::load_all`].
+    /// Sets the identity of this process. The listing stores it, so that the next process can trust the listing as
+    /// exact after a crash. Call it before [`Self::load_all`].
     pub fn begin_run(&self, run: Run) {
         let _ = self.shared.run.set(run);
     }
 
-    /// Passes an exact listing on to this run, once that is registered. Otherwise a start that ends while it loads
-    /// another directory would look like one of another program.
+    /// Rewrites an exact listing with this run's id, once the run is registered. Without that, a start that is
+    /// interrupted while it loads another directory would look as if another program had run.
     pub fn continue_listing(&self) -> Result<(), StorageError> {
         if !self.is_listing_of_last_run() {
             return Ok(());
@@ -67,7 +68,8 @@ impl LogDir {
     /// Returns whether a crash has left the listing exact, because no other program has run since.
     pub(crate) fn is_listing_of_last_run(&self) -> bool {
         let (run, was_closed) = self.shared.with_stored_checks(|file| (file.run, file.shutdown.is_some()));
-        // A start may have ended just after it has removed the marker.
+        // A listing from a clean shutdown counts too if the shutdown's marker is gone. A start may have been
+        // interrupted just after it removed that marker.
         let listed = run.filter(|_| !was_closed || self.clean_marker().is_ok_and(|it| it.is_none()));
         let run = self.shared.run.get().zip(listed);
         run.is_some_and(|(run, listed)| {
@@ -99,13 +101,16 @@ impl LogDir {
         })
     }
 
-    /// Returns whether a listed log has this topic id. No damage results in such an id, but a copied directory does.
+    /// Returns whether a listed log has this topic id. Damage is unlikely to produce another log's id, so such an id
+    /// points to a copied directory.
     pub(crate) fn is_listed_topic(&self, topic_id: Option<Uuid>) -> bool {
         self.shared.with_stored_checks(|file| file.logs.values().any(|log| Some(log.topic_id) == topic_id))
     }
 
-    /// Rewrites a `partition.metadata` with an unknown topic id, if the listed id is that of the cluster metadata and
-    /// the directory has the listed files or the id `found` differs only in a few bits. Returns whether it has.
+    /// Rewrites a `partition.metadata` whose topic id, `found`, is unknown, and returns whether it has done so.
+    ///
+    /// The listed id must be that of the cluster metadata. In addition, the last segment must match its entry, or after
+    /// a crash `found` may differ from the listed id in a few bits.
     pub(crate) fn restore_topic_id(
         &self,
         (partition, path): (&TopicPartition, &Path),

@@ -76,7 +76,8 @@ impl LogDir {
         let is_exact = self.is_listing_of_last_run() || was_closed && clean_marker.is_some();
         let listed = dir.with_stored_checks(|file| {
             if file.run.is_some() && !is_exact {
-                // The listing is not of the last registration, whose program may have deleted records.
+                // The listing is older than the broker's last registration. The program that ran then may have deleted
+                // records, so the listed log start offsets are out of date.
                 file.forget_log_starts();
             }
             file.logs.clone()

@@ -420,8 +420,9 @@ impl Survey {
     }
 }
 
-/// Returns whether the broker has deleted a log itself. One in another log directory is then the copy that a move has
-/// made, whose segments differ. The crash may have come before the `void`.
+/// Returns whether the broker itself has deleted a partition's log in this directory. A log of that partition in
+/// another directory is then the copy that a move has made, and its segments differ. The journal alone may not show the
+/// deletion, because the crash may have come before its `void` entry.
 fn has_deleted_dir(entries: &[DirEntry], partition: &TopicPartition) -> bool {
     entries.iter().any(|entry| {
         names::number_of(&entry.name)

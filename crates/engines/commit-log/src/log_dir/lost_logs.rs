@@ -28,7 +28,7 @@ use crate::text_file::{read_lossy, read_topic_id};
 pub struct Traces {
     /// The partitions that have files of a log here.
     pub stored: BTreeSet<TopicPartition>,
-    /// The partitions that have a directory without any. A power failure can leave a new log so.
+    /// The partitions whose directory has no files of a log. A power failure can leave a new log in that state.
     pub bare: BTreeSet<TopicPartition>,
     /// The partitions that have files of a future log, each with its topic id if that can be read.
     pub futures: BTreeMap<TopicPartition, Option<Uuid>>,
@@ -38,7 +38,7 @@ pub struct Traces {
     pub once_listed: BTreeMap<TopicPartition, Uuid>,
     /// The logs that were created after the listing.
     pub unlisted: BTreeSet<TopicPartition>,
-    /// `None` if no broker has used the directory.
+    /// The checkpointed high watermarks, or `None` if no broker has used the directory.
     pub high_watermarks: Option<OffsetCheckpoint>,
 }
 
@@ -109,8 +109,8 @@ impl LogDir {
         source.shared.listing.lock().moved_to.insert(partition.clone(), self.path().to_owned());
     }
 
-    /// Creates a directory without segments for a listed log, so that [`Self::load_all`] reports its offsets and does
-    /// not use them again.
+    /// Creates a directory without segments for a listed log that is lost. [`Self::load_all`] then reports the listed
+    /// offsets as lost, and the log does not reuse them.
     pub fn replace_listed_log(&self, partition: &TopicPartition, topic_id: Uuid) -> Result<(), StorageError> {
         let path = self.create_dir_of(partition)?.join(names::PARTITION_METADATA);
         let text = checkpoint::format_partition_metadata(topic_id);
@@ -132,8 +132,8 @@ impl LogDir {
         self.disk().sync_dir(self.path()).during("sync", || self.path().to_owned())
     }
 
-    /// Creates logs that have lost the offsets below their `end` and perhaps later ones, each given as a partition, its
-    /// topic id and that end.
+    /// Creates empty logs in place of lost logs that the listing does not have. Each is given as a partition, its topic
+    /// id and an end offset. The offsets below that end are recorded as lost, and later ones may be lost too.
     pub fn replace_unlisted_logs(
         &self,
         logs: &[(TopicPartition, Uuid, Offset)],

@@ -14,9 +14,11 @@
 //! or marker. A marker with a higher epoch than the entry's clears the batch fields; with transaction version 2, every
 //! transaction ends with such a marker.
 //!
-//! Apache Kafka writes one entry for each producer. Ottla puts one for each earlier batch that may be retried directly
-//! before it, oldest first. Apache Kafka and Ottla up to 0.5 drop each expired entry, and keep a producer's last one.
-//! So an earlier entry has no later timestamp than the last, and no open transaction.
+//! Apache Kafka writes one entry for each producer. Directly before that entry, Ottla writes one more for each earlier
+//! batch that may be retried, oldest first.
+//!
+//! Apache Kafka and Ottla up to 0.5 drop each expired entry, and keep only a producer's last one. An earlier entry must
+//! not outlive the last one there, so it has no later timestamp and no open transaction.
 //!
 //! A snapshot is written when a segment rolls, when a log closes, and at a new recovery point. Apache Kafka also writes
 //! one at the log end after a recovery. A log that has ever been written to always gets one when it closes, because

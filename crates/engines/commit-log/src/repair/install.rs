@@ -53,7 +53,8 @@ impl Log {
             |it: &&Patch| matches!(it.holes, Holes::None | Holes::Confirmed) && !it.batches.is_empty();
         let first_spliced = repair.patches.iter().find(is_spliced).map(|it| it.damage.offsets.start);
         let is_safe = match repair.refreshes {
-            // The follower has been fetching without a pause, unless it has marked the log again.
+            // A refresh is valid if the follower has kept fetching since it began. After a long pause, the follower
+            // would have marked the log again.
             Some(marks) => self.outdated().is_some_and(|it| it.marks == marks),
             None => repair.prefix_end.or(first_spliced).is_none_or(|offset| compacted_end <= offset),
         };

@@ -32,7 +32,7 @@ pub struct Loss {
 pub struct Doubt {
     pub producer_id: ProducerId,
     pub epoch: ProducerEpoch,
-    /// From its first record to the lost offsets.
+    /// The offsets from the transaction's first record to the start of the lost range.
     pub offsets: Range<Offset>,
     /// Whether it is its producer's last transaction in the log, also within the lost offsets.
     pub is_last: bool,
@@ -52,9 +52,11 @@ pub(super) struct Endings {
     undecided: BTreeMap<ProducerId, ProducerState>,
     /// Those that have ended in the hole, and that the index does not list.
     ended: Vec<ProducerState>,
-    /// Those that a later marker ends with this outcome, although their own marker may have been in the hole.
+    /// The transactions that a later marker ends with this outcome, although their own marker may have been in the
+    /// hole.
     continued: Vec<(ProducerState, TransactionResult)>,
-    /// Whether the transaction index is lost too, or the later producer state, so that its silence proves no commit.
+    /// Whether the transaction index or the later producer state is lost too. The absence of an abort entry then does
+    /// not prove a commit.
     is_index_lost: bool,
     outcomes: Outcomes,
 }
@@ -164,7 +166,8 @@ impl Endings {
     }
 }
 
-/// Returns whether a damaged range may have held a marker. It has not if it is one batch of another size.
+/// Returns whether a damaged range may have held a transaction marker. That is ruled out only if the range is a single
+/// batch whose size differs from a marker's.
 pub(super) fn may_have_marker(segment: &Segment, damage: &Damage) -> Result<bool, StorageError> {
     let marker = EndTxnMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
     let marker_bytes = marker.to_batch(ProducerId(0), ProducerEpoch(0), Millis(0)).len();

@@ -32,7 +32,7 @@ pub struct RewriteJob {
     pub(super) snapshots: [SnapshotSource; 2],
     /// The transactions that are open at the log end.
     pub(super) open: OpenTransactions,
-    /// The offset of the last record of each of those, by its first offset.
+    /// For each transaction that is open at the log end, the offset of its last record, by its first offset.
     pub(super) last_open: BTreeMap<Offset, Offset>,
 }
 

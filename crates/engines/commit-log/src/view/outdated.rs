@@ -2,7 +2,8 @@
 
 use super::LogStatus;
 
-/// After this many failed refreshes under one leader, redundancy counts for more than the missed tombstones.
+/// The number of failed refreshes under one leader after which the follower joins the ISR with its old log. Redundancy
+/// then matters more than the missed tombstones.
 const FAILURES_MAX: u32 = 8;
 
 /// The progress of an outdated log.

@@ -39,7 +39,8 @@ impl LogView {
         }
     }
 
-    /// Returns whether a read of `segments` has lacked a file, and others have been published since.
+    /// Returns whether a read of `segments` has failed for a missing file, and the log has published new segments
+    /// since.
     #[cold]
     pub(super) fn is_overtaken(&self, error: &impl ReadFailure, segments: &Arc<Vec<Arc<Segment>>>) -> bool {
         error.lacks_file() && !Arc::ptr_eq(segments, &self.shared.segments.load())

@@ -1,5 +1,7 @@
-//! Lets followers pass a gap at the end of their leader's log. No later batch would take them to its end, and without
-//! them the ISR may be too small for the next append.
+//! Lets followers pass a gap at the end of their leader's log.
+//!
+//! A follower advances only by appending batches, and no batch follows such a gap. The followers would stay out of the
+//! ISR, which may then be too small to accept the next append.
 
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset};

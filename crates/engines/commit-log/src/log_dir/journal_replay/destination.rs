@@ -32,7 +32,8 @@ impl Destination {
         Ok(Self { file, len, restamped: None })
     }
 
-    /// Durably creates the segment at `base_offset` for batches that this one cannot take, after its marker.
+    /// Durably creates a new segment at `base_offset` for the batches that do not continue this segment. The marker of
+    /// the stranded batches is created first.
     pub fn after_gap(&self, base_offset: Offset) -> Result<Self, StorageError> {
         let (own, disk) = (self.file.path(), self.file.disk());
         let dir = own.parent().unwrap_or(&own);
@@ -115,7 +116,8 @@ pub(super) struct StrandedRun {
 }
 
 impl StrandedRun {
-    /// Returns the run that ends at `position`. After a write that was not journalled, `create` begins another.
+    /// Returns the run that ends at `position`. If the last run ends elsewhere, because a write in between was not
+    /// journalled, it starts a new run with the segment that `create` returns.
     pub fn continued_at(
         runs: &mut Vec<Self>,
         position: u64,

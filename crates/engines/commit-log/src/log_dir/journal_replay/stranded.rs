@@ -1,4 +1,5 @@
-//! Entries that continue no segment, because damage has taken its file or a part of it.
+//! Journal entries that replay cannot append to their segment, because the segment's file is missing or too short. Such
+//! entries are *stranded*.
 //!
 //! They are complete batches with their offsets, so each run of them becomes a segment after a gap. A
 //! [marker](Change::Stranded) tells recovery that the gap is a loss, and that the file may have had later batches too.
@@ -19,7 +20,7 @@ use crate::names::{self, offset_file, parse_offset_file};
 use crate::scan::{BatchScan, Walk};
 use crate::text_file::read_lossy;
 
-/// What shows why the first entry that a segment could not take has no place.
+/// The evidence for deciding why a segment could not take an entry: through damage, or for a harmless reason.
 #[derive(Clone, Copy, Debug)]
 struct Evidence {
     /// The length of the segment's file, if it exists.
@@ -34,15 +35,16 @@ impl Evidence {
     fn proves_damage(self) -> bool {
         match self.len {
             None => !self.may_be_expired,
-            // Nothing is journalled until a batch has been synced in the file.
+            // An empty file is damage, because a segment's entries are journalled only after a batch has been synced in
+            // its file.
             Some(0) => true,
             Some(_) => self.was_reached,
         }
     }
 }
 
-/// Returns whether the entries from the batch `first` on must be kept, which the segment at `base_offset` of the log in
-/// `dir` could not take. `shared` is the journal's log directory.
+/// Returns whether the entries from the batch `first` on are stranded, and so must be kept. The segment at
+/// `base_offset` of the log in `dir` could not take them. `shared` is the log directory of the journal.
 pub(super) fn is_stranded(
     shared: &DirShared,
     (partition, dir): (&TopicPartition, &Path),
@@ -53,7 +55,7 @@ pub(super) fn is_stranded(
     let files = disk.list(dir).during("list", || dir.to_owned())?;
     let changes = Vec::from_iter(files.iter().filter_map(|it| Change::parse(&it.name)));
     if changes.contains(&Change::Stranded(first.base_offset)) {
-        // An interrupted replay has decided.
+        // An earlier replay, which was interrupted, has already decided that these entries are stranded.
         return Ok(true);
     }
     let segments = files.iter().filter_map(|it| Some((parse_offset_file(&it.name, names::LOG)?, it.len)));
