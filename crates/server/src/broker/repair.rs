@@ -106,7 +106,7 @@ pub struct RepairSignals {
 pub struct LossOutcome {
     pub losses: Vec<Loss>,
     pub keys_can_return: bool,
-    /// The transactions for whose sake offsets were not given up, because their outcomes would be guesses.
+    /// The transactions that kept offsets from being given up, because their outcomes would have to be guessed.
     pub doubts: Vec<Doubt>,
 }
 

@@ -5,9 +5,9 @@
 //! and write the backup. They run on threads of their own. A broker without `remote.log.storage.system.enable` has none
 //! of this.
 //!
-//! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement. Three steps
-//! cannot be undone, and each verifies its reason: [`log_start`], `replica::release` and [`deletion`]. The last two
-//! also need the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
+//! Every step is safe to repeat, and safe while a former leader that has not noticed its replacement still runs. Three
+//! steps cannot be undone, and each verifies its reason: [`log_start`], [`release`] and [`deletion`]. The last two also
+//! need the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
 
 mod backup;
 mod deletion;
@@ -99,7 +99,8 @@ pub struct Tiering {
 pub struct TieringTasks(Arc<Shared>, Arc<Backup>);
 
 impl Tiering {
-    /// Returns the part, whose tasks wait for [`Self::start`]. The broker must be configured for tiering.
+    /// Creates the broker's tiering. Its tasks do not run before [`Self::start`]. The broker must be configured for
+    /// tiering.
     pub fn new(
         broker: Arc<BrokerContext>,
         partitions: Arc<Partitions>,
@@ -166,7 +167,8 @@ impl Tiering {
         self.shared.ownership.owner() == Owner::Split
     }
 
-    /// Returns whether the objects below this cluster's id are this incarnation's to delete.
+    /// Returns whether this broker may delete the objects below its cluster's id. It may not if they belong to another
+    /// cluster with the same id.
     pub fn owns_cluster_objects(&self) -> bool {
         self.backup.may_write(&self.shared)
     }
@@ -203,15 +205,16 @@ impl Tiering {
         replicas.values().filter(|it| !it.is_removed() && it.handle.view().is_tiered()).cloned().collect()
     }
 
-    /// Returns whether a tiered replica has yet to list its objects after a pass of the scrub, and starts that at once.
+    /// Starts the listing of a tiered replica's objects at once, if a pass of the scrub has made it due. Returns
+    /// whether that listing is still pending.
     pub fn hasten_scrub(&self, partition: &TopicPartition) -> bool {
         let handle = self.shared.partitions.by_name(&partition.topic, partition.partition).ok();
         let replica = handle.and_then(|it| self.replicas.lock().get(&partition_id(&it)).cloned());
         replica.is_some_and(|it| it.handle.view().is_tiered() && it.hasten_scrub())
     }
 
-    /// Returns how many of a sample of the cluster's segments this broker's store has, unless it cannot be adopted.
-    /// Call it in [`Self::run`].
+    /// Samples the cluster's segments, and returns how many of them this broker's store has. Fails if the store may not
+    /// be adopted. Call it in [`Self::run`].
     pub async fn survey_store(&self) -> Result<Survey, TierError> {
         self.inspect_backup().await;
         claim::check_adoption(&self.shared, &self.leases).await?;
@@ -223,14 +226,16 @@ impl Tiering {
         claim::adopt(&self.shared, &self.leases).await
     }
 
-    /// Finds out whose backup the store has before it is adopted, unless that is known. The ownership gets the outcome.
+    /// Inspects the store's backup before an adoption, unless it is already known to be this cluster's. The result is
+    /// recorded in the ownership.
     async fn inspect_backup(&self) {
         if !self.shared.ownership.has_own_history() {
             let _ = self.backup.images.inspect(&self.shared).await;
         }
     }
 
-    /// Ends the conflict of a led partition, unless it differs from the one `seen`. Call it in [`Self::run`].
+    /// Resolves the conflict of a led partition by keeping `side`. Fails if the conflict differs from `seen`, which is
+    /// what the operator has confirmed. Call it in [`Self::run`].
     pub async fn keep(
         &self,
         handle: &PartitionHandle,
@@ -279,8 +284,8 @@ impl Tiering {
         rebuild::register(&self.shared, handle).await.inspect(|_| self.visit(handle))
     }
 
-    /// Returns where a follower of `leader` continues after records that it does not copy. The search runs in the
-    /// background, and the follower asks again until it has ended.
+    /// Returns the point at which a follower of `leader` continues after skipping tiered records. The search runs in
+    /// the background, so the follower calls this again until the result is no longer pending.
     pub fn restart(
         &self,
         partition: &PartitionHandle,

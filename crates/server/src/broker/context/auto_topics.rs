@@ -34,7 +34,7 @@ pub const ERRORS_MAX: usize = 1_000;
 /// The result of a CreateTopics request.
 type Outcome = Result<CreateTopicsResponse, ControllerError>;
 
-/// The client whose request needs a topic, for the log.
+/// The client whose request has caused a topic's creation, as the log message names it.
 pub struct Requester {
     pub client_id: Option<Str>,
     pub peer: SocketAddr,

@@ -1,8 +1,8 @@
 //! Gives librdkafka the time to find a group's new coordinator before the old one leaves the Metadata responses.
 //!
-//! Since version 2.10 it forgets a broker that a response omits, but keeps it as a cached coordinator, and then waits
-//! for ever in `send_offsets_to_transaction` (librdkafka#5511). While the broker is listed, it requests the coordinator
-//! again each second. Apache Kafka's slower failover usually leaves that time.
+//! Since version 2.10, librdkafka forgets a broker that a response omits, but keeps it as a cached coordinator. It then
+//! waits forever in `send_offsets_to_transaction` (librdkafka#5511). While the broker is still listed, librdkafka looks
+//! up the coordinator again each second. Apache Kafka's slower failover usually leaves enough time for that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,8 +50,8 @@ impl Departures {
         }
     }
 
-    /// Returns whether a broker has just been fenced without a controlled shutdown. Its image may not have been
-    /// followed yet.
+    /// Returns whether a broker has just been fenced without a controlled shutdown. That includes a fencing in an image
+    /// that [`Self::follow`] has not seen yet.
     pub fn is_recent(&self, broker: &BrokerRegistration) -> bool {
         let is_recent = |at: &Option<Instant>| at.is_none_or(|at| at.elapsed() < self.listed_for);
         broker.fenced

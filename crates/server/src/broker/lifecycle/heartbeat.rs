@@ -31,7 +31,8 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a stopping broker waits for a response that may never arrive.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The default interval of heartbeats, which is the most that a broker of Apache Kafka stays after its handover.
+/// How long a stopping broker delays its fencing. It is the default heartbeat interval, which is the longest that an
+/// Apache Kafka broker stays unfenced after its handover.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// The data that the broker sends when it registers.
@@ -353,8 +354,9 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Delays the heartbeat that fences this broker after its handover, if librdkafka has it as a cached coordinator.
-    /// Meanwhile that gets NOT_COORDINATOR; see [`crate::broker::context::departures`].
+    /// Delays the heartbeat that fences this broker after its handover, if a librdkafka client may have cached it as a
+    /// coordinator. During the delay, such a client gets NOT_COORDINATOR and finds the new one; see
+    /// [`crate::broker::departures`].
     async fn linger(&self) {
         let has_successor = || {
             let is_successor = |it: &Arc<BrokerRegistration>| {

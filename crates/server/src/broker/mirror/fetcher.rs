@@ -193,7 +193,8 @@ impl Fetcher {
         let needing = self.ready.iter().filter(|(_, it)| it.position.needs_range);
         let (turns, routes): (Vec<u64>, Vec<_>) =
             needing.map(|(turn, it)| (*turn, &it.position.route)).unzip();
-        // The retries of a partition that has failed must not hold up the others with a confirmation.
+        // A diverged partition passes no local end, so that its retries need no confirmation of the source's leader.
+        // That confirmation would delay the other partitions.
         let positions = turns.iter().map(|turn| &self.ready[turn].position);
         let ends: Vec<_> =
             positions.map(|it| if it.led.divergence().is_some() { Offset::NONE } else { it.end }).collect();

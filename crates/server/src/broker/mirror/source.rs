@@ -42,7 +42,7 @@ use crate::security::mirrors;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the other brokers may still contradict the one that has confirmed a leader.
+/// After one broker of the source has confirmed a leader, how long to wait for a contradiction from the others.
 const CONTRADICTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// The default of `fetch.max.bytes`. A response of this size still fits a pooled buffer.
 const FETCH_BYTES_DEFAULT: usize = 15 << 20;
@@ -315,8 +315,8 @@ impl Source {
 
     /// Checks the leader epochs with the source's other brokers. One of them must know the epoch, if there are any.
     ///
-    /// A deposed leader may list no other broker, so the bootstrap servers are asked too. They can only contradict,
-    /// because one may be the leader under another name.
+    /// A deposed leader may list no other broker, so the bootstrap servers are queried too. A bootstrap server can
+    /// contradict the epoch but not confirm it, because it may be the leader itself under another name.
     async fn confirm_leaders(&self, leader: &Link, routes: &[&Route]) -> Vec<Result<(), Problem>> {
         let mut others = self.known.lock().0.clone();
         others.retain(|it| *it != leader.address);

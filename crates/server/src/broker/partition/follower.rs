@@ -274,8 +274,10 @@ impl Partition {
         }
     }
 
-    /// Keeps a new leader from using the offsets of committed records again. The election of one among several
-    /// replicas has already accepted that a lost log may have had more.
+    /// Keeps a new leader from reusing the offsets of committed records that it has lost.
+    ///
+    /// An only replica that has replaced a lost log rejects writes, unless unclean elections are allowed. With several
+    /// replicas, the election has already accepted that the lost log may have been longer.
     pub(super) fn continue_after_lost_end(&mut self, replica_count: usize) {
         let continued = match replica_count == 1 && !self.is_unclean && self.log.is_replacement() {
             true => self.log.stop_at_unknown_end(clock::now()),

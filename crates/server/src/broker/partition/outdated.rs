@@ -19,7 +19,8 @@ use super::replica::Partition;
 impl Partition {
     /// Records when this replica has left the ISR and the ELR, or was added by the reassignment in progress.
     pub fn set_departure(&mut self, time: Option<Millis>, is_added: bool) {
-        // A broker that was down may still have its log from before an earlier removal.
+        // An added replica may still have its log from before an earlier removal, if its broker was down at that time.
+        // Its absence then counts from the creation of that log.
         let created_at = is_added.then(|| self.log.created_at()).flatten();
         self.absence.departure = time.map(|time| created_at.map_or(time, |created_at| created_at.min(time)));
     }
@@ -41,7 +42,7 @@ impl Partition {
             lag_ms_max: self.context.lag_ms_max,
         };
         let last_written = || Some(self.handle.view.max_timestamp().ok()??.0);
-        // If the mark fails, the next response must lead to the same decision.
+        // Work on a copy of the state. If marking the log fails, the next response must lead to the same decision.
         let mut absence = self.absence;
         if absence.step(response, last_written, (now, clock::steady())) {
             self.log.mark_outdated()?;
@@ -58,7 +59,8 @@ impl Partition {
     #[cold]
     pub(super) fn hold_back(&mut self, replicated: &mut Replicated) -> Result<bool, StorageError> {
         let (batches, high_watermark) = (&mut replicated.batches, replicated.high_watermark);
-        // A source sends only committed records, and its high watermark may be waiting for this very follower.
+        // A follower that has reached the high watermark holds nothing back. A refresh copies only committed records,
+        // and the high watermark may be waiting for this very follower.
         if self.log.log_end_offset() >= high_watermark || self.log.outdated().is_some_and(|it| it.may_join())
         {
             self.log.request_refresh()?;

@@ -102,7 +102,8 @@ impl ReplicaContext {
 pub struct Written {
     last_offset: Offset,
     acks: Acks,
-    /// Whether it must be durable first. Otherwise it can only wait behind an append that must.
+    /// Whether the append must be durable before it completes. If not, it waits only if it is queued behind an append
+    /// that must.
     needs_sync: bool,
     deadline: Monotonic,
     appended: Appended,
@@ -589,8 +590,8 @@ impl Partition {
                 continue;
             }
             let appended = Appended { base_offset, log_append_time, log_start_offset };
-            // No coordinator repeats an acknowledged marker. If a power failure took an abort marker, the producer's
-            // next commit would make the aborted records visible.
+            // An abort marker is always synced, because no coordinator repeats an acknowledged marker. If a power
+            // failure lost it, the producer's next commit would make the aborted records visible.
             let needs_sync = self.durability == Durability::Fsync || flush || is_abort;
             let append = Written { last_offset, acks, needs_sync, deadline, appended, completion };
             // A coordinator's appends must complete in the order in which it wrote them.

@@ -165,7 +165,8 @@ impl TopicSettings {
         };
         let durability = match configs.get(topic_key!("acks.durability")).as_str() {
             "fsync" => Durability::Fsync,
-            // Local retention deletes segments, synced ones too, once their records in this topic are committed.
+            // The tier's metadata must be durable. Once a copy's record is committed in this topic, local retention
+            // deletes the segment, even one that was synced.
             _ if is_tier_metadata => Durability::Fsync,
             // Kafka ends each append with the sync in this case, so the leader cannot lose a committed record.
             _ if log.flush_messages == 1 => Durability::Fsync,

@@ -17,11 +17,11 @@ use crate::broker::partition::{PartitionHandle, TopicSettings};
 pub(super) struct LostLogs {
     /// What each opened directory is to create in their place.
     pub by_dir: Vec<Substitutes>,
-    /// Those whose future logs take their place, each with an offset that it has reached.
+    /// The lost logs that their future logs replace, each with an offset that the lost log is known to have reached.
     pub futures: BTreeMap<TopicPartition, Offset>,
-    /// The number of those that the controller could still prefer to another replica.
+    /// The number of lost logs whose replicas are still in the ISR or the ELR, so that the controller could elect them.
     pub eligible: usize,
-    /// The number of those that another replica will supply.
+    /// The number of lost logs that are fetched again from another replica.
     replicated: usize,
 }
 
@@ -31,9 +31,11 @@ pub(super) struct Substitutes {
     listed: Vec<(TopicPartition, Uuid)>,
     /// Each with an offset that it may have reached.
     unlisted: Vec<(TopicPartition, Uuid, Offset)>,
-    /// Those whose end an election or the tier must not take for that of the partition.
+    /// The logs that are marked as replacements, so that neither an election nor the tier takes their end for the
+    /// partition's end.
     replacements: Vec<(TopicPartition, Uuid)>,
-    /// Those that were the last in sync, and may never have existed or have a source. Their partitions do not wait.
+    /// The logs for which only a note of a possible loss is left; their partitions do not wait for an operator. Each
+    /// was the last in sync, but may never have existed, or can be copied again from a source.
     noted: Vec<TopicPartition>,
 }
 
@@ -55,22 +57,23 @@ impl Substitutes {
 /// What has become of the log of an assigned partition. Each number is the index of a directory.
 #[derive(Clone, Copy)]
 enum Fate {
-    /// It is in its place, or may be in a directory that cannot be read.
+    /// The log exists, or may be in a directory that cannot be read.
     Present,
     Moved {
         from: usize,
         to: usize,
     },
-    /// Its directory shows that it has had no records.
+    /// The log directory shows that the log never had records.
     New,
-    /// The exact listing of this directory has it, with this synced end.
+    /// The exact listing of the directory with this index has the log, with this synced end.
     Listed(usize, Offset),
-    /// This directory has a high watermark for it.
+    /// The directory with this index has this checkpointed high watermark for the log.
     Checkpointed(usize, Offset),
-    /// The directory that the metadata names has been replaced, emptied or given up, or shows only that it has had
-    /// the log. This one takes the log.
+    /// The directory that the metadata names has been replaced, emptied or given up, or shows only that it once had the
+    /// log. The directory with this index takes the log.
     Displaced(usize),
-    /// The metadata names no directory, and this one has never been used. A restore begins so.
+    /// The metadata names no directory, and the directory with this index has never been used. That is the case after a
+    /// restore.
     Unassigned(usize),
 }
 
@@ -109,8 +112,9 @@ fn is_decisive(known: &PartitionRegistration, node_id: NodeId) -> bool {
         || known.was_last_eligible(node_id)
 }
 
-/// Returns whether the listed end of a log says too little about the committed records. The log had already lost its
-/// end, or its high watermark lagged, which is all that an election learns of it.
+/// Returns whether a log's listed end is no reliable end of the committed records. That is the case if the log had
+/// already lost its end. With several replicas, it is also the case if its high watermark lagged, because an election
+/// learns only that offset.
 fn doubts_end(traces: &Traces, name: &TopicPartition, known: &PartitionRegistration) -> bool {
     let committed = traces.high_watermarks.as_ref().and_then(|it| it.get(name)).copied().unwrap_or_default();
     let listed = traces.listed.as_ref().and_then(|it| it.get(name));
@@ -200,13 +204,14 @@ impl Reconciler {
         if is_listed && (is_only || !known.has_leader()) && (is_tiered || !has_complete_source) {
             substitutes.listed.push((name.clone(), topic_id));
         }
-        // The listing of a clean shutdown has the very end.
+        // Only the listing of a clean shutdown has the log's final end.
         let is_end_known = is_listed
             && !is_end_doubted
             && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
         if is_only && (!is_tiered || is_end_known) && !has_complete_source {
             if !is_listed {
-                // The load of a directory does not trust the new entry in a listing that is not exact.
+                // If the listing is not exact, the load does not trust the new entry, so the log also needs a
+                // replacement marker.
                 substitutes.replacements.extend(is_listing_inexact.then(|| (name.clone(), topic_id)));
                 substitutes.unlisted.push((name, topic_id, reached.max(Offset(1))));
             } else if !is_end_known && !is_bare {
@@ -281,8 +286,8 @@ impl Reconciler {
         homes.find_map(fate_in).unwrap_or(Fate::New)
     }
 
-    /// Leaves a note if a partition continues without the log that this replica has lost, and no operator has decided
-    /// that. Ottla's controller waits for one, unless the topic allows unclean elections.
+    /// Records a possible loss if a partition continues without this replica's lost log, and no operator has decided
+    /// that. Ottla's controller waits for an operator, unless the topic allows unclean elections.
     pub(super) fn note_unconsented_loss(
         &self,
         handle: &PartitionHandle,

@@ -62,7 +62,7 @@ enum RangeOutcome {
 enum Target<'t> {
     /// Adds them to the repair of this range.
     Repair(&'t mut Repair, &'t Damage),
-    /// Adds them to the new copy of an outdated log.
+    /// Adds the batches to the new copy of an outdated log.
     Refresh(&'t mut Repair),
     Nothing,
 }
@@ -272,7 +272,8 @@ impl<'a> Attempt<'a> {
         let kind = match damage.flaw {
             Flaw::Epoch => RangeKind::Epoch,
             Flaw::Gap if damage.proof == Proof::None => RangeKind::Gap,
-            // An operator may delete the oldest segments to make room. After tiered ones, they are not the oldest.
+            // An operator may delete a log's oldest segments to make room, so missing files at its start are only a
+            // gap. That does not apply if tiered records precede them.
             Flaw::MissingFile
                 if view.known_gaps().covers(&(view.log_start_offset()..damage.offsets.start)) =>
             {
@@ -420,7 +421,8 @@ impl<'a> Attempt<'a> {
         Ok(outcome.is_intact(source).then(|| repair.replace_prefix(end)).ok_or(outcome))
     }
 
-    /// Reads all that `source` has of `offsets`, as it was at one time.
+    /// Reads all batches that `source` has in `offsets`, as one consistent copy. A slow copy is read a second time to
+    /// check that the source has not changed.
     async fn copy(
         &mut self,
         offsets: Range<Offset>,
@@ -449,7 +451,8 @@ impl<'a> Attempt<'a> {
         Ok(outcome)
     }
 
-    /// Returns the outcome of a copy from `source`, if it would fail where the last one did.
+    /// Checks whether a copy from `source` would fail again at the offset where the last copy failed. If so, returns
+    /// the outcome of that failure.
     async fn blocked_copy(&mut self, source: Source) -> Option<FillOutcome> {
         let offset = *self.blockers.get(&(self.handle.topic_id, self.handle.name.partition, source))?;
         if offset < self.handle.log_start_offset() {

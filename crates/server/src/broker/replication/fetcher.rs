@@ -469,7 +469,7 @@ impl Fetcher {
                 }
                 return;
             }
-            // These have been reported once, and `cluster health` names them.
+            // These errors are not logged here. They were logged when they began, and `cluster health` names them.
             Err(FollowError::DiskFull(log) | FollowError::Outdated(log)) => {
                 self.written(slot, Ok(log));
                 self.back_off(slot);

@@ -1,10 +1,12 @@
 //! Writes the records that a share group gives up to its dead-letter topic. `docs/formats/dead-letters.md` has the
 //! format.
 //!
-//! A failure that can pass is retried for as long as the share-partition is loaded, so a dead letter may be written
-//! twice but is not lost. That includes a topic that is missing or lacks its flag. Only with a name that can never work
-//! are the records archived without dead letters. If the topic rejects a batch, the letters are written one by one, so
-//! that only the rejected one loses its original, or else is given up.
+//! A temporary failure is retried for as long as the share-partition is loaded, so a dead letter may be written twice
+//! but is not lost. A topic that is missing or lacks its flag counts as a temporary failure. The records are archived
+//! without dead letters only if the topic's name can never be valid.
+//!
+//! If the topic rejects a batch, the letters are written one by one. Only a rejected letter then loses its copy of the
+//! original record, and it is given up if it is still rejected.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -426,7 +428,8 @@ fn build_batch(
             RECORD_OVERHEAD_BYTES + headers.chain(payload).sum::<usize>()
         };
         let original = original.filter(|it| HEADER_BYTES + size_with(Some(it), &[]) <= bytes_max);
-        // A record that has failed before has headers with these names already.
+        // Skip the original headers that have the names of the letter's own headers. A record that was a dead letter
+        // before already has them.
         let is_copied = |(name, _): &Header<'_>| own.iter().all(|(key, _)| key != name);
         let mut copied: Vec<_> = original.iter().flat_map(|it| it.headers.iter()).filter(is_copied).collect();
         let keeps_headers = originals.as_ref().is_some_and(|it| it.keeps_headers)

@@ -55,7 +55,7 @@ async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Resul
         OffsetReset::Earliest => Ok(handle.log_start_offset()),
         // A newly elected leader does not yet know how far the previous leader had committed.
         _ if !is_current => Err(ErrorCode::OffsetNotAvailable),
-        // A record that is not due yet is not in the past.
+        // `latest` must not skip records that are not due yet, so it starts at the first of them.
         OffsetReset::Latest => {
             let first_waiting = handle.delivery_limit().map_err(|error| error.error_code())?.offset;
             Ok(first_waiting.min(latest))

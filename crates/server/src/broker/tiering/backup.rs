@@ -83,7 +83,8 @@ impl Backup {
             && shared.storage.store().is_writable()
     }
 
-    /// Records that the broker has stopped, which spares a restore its wait. The tasks of tiering must have ended.
+    /// Writes a last heartbeat that marks the broker as stopped, so that a restore need not wait for the heartbeat to
+    /// expire. The tasks of tiering must have ended.
     pub async fn mark_stopped(&self, shared: &Shared) {
         if self.is_writing(shared) {
             let _ = timeout(STOP_TIMEOUT, write_heartbeat(shared, Heartbeat::STOPPED)).await;
@@ -122,9 +123,9 @@ struct Writer {
     backup: Arc<Backup>,
     shared: Arc<Shared>,
     rounds: i64,
-    /// What [`Images::inspect`] has returned last.
+    /// The last result of [`Images::inspect`]: how often the backup has been removed from the store.
     removals: u64,
-    /// The image that the backup is known to have, unless a later one is waiting.
+    /// The image that the backup is known to have. It is `None` while a later image has yet to be written.
     image: Option<Arc<MetadataImage>>,
     led: LedParts,
 }
@@ -134,12 +135,13 @@ impl Writer {
         Self { backup, led: LedParts::new(shared.clone()), shared, rounds: 0, removals: 0, image: None }
     }
 
-    /// Runs a round with every beat. One in each `interval` writes all changes, and is repeated if it fails.
+    /// Runs a round at each heartbeat interval. Most rounds write only urgent changes. One round in each `interval`
+    /// writes all changes, and is repeated if it fails.
     async fn run(mut self, interval: Duration) {
         let (mut completed_at, warnings) = (None::<Instant>, LogLimit::new(LOG_INTERVAL));
         let beat = interval.min(BEAT_MAX);
         loop {
-            // The check of the store reports why it is not confirmed.
+            // Wait without logging. The task that checks the store reports why it is not confirmed.
             while !self.shared.ownership.is_confirmed() {
                 sleep(PAUSE).await;
             }

@@ -28,7 +28,8 @@ pub enum Reason<'a> {
     /// The topic has `remote.log.delete.on.disable`, and is no longer tiered.
     TierDisabled(&'a PartitionHandle, CurrentImage),
     TopicDeleted(CurrentImage),
-    /// This broker has begun the copies. It has not tried to record them as finished, or has read their deletion.
+    /// This broker has begun the copies and given them up. Either it has never tried to record them as finished, or it
+    /// has read that they are being deleted.
     Abandoned,
 }
 
@@ -45,7 +46,8 @@ pub async fn delete(
         let batch = verified(shared, batch, reason).await?;
         shared.metadata.advance(&batch, SegmentState::DeleteStarted).await?;
         delete_objects(shared, &batch).await?;
-        // In another store, the deletions would have succeeded without any effect.
+        // Confirm the store again before recording the result. In the wrong store, the deletions would have succeeded
+        // without deleting anything.
         shared.ownership.confirm().await?;
         shared.metadata.advance(&batch, SegmentState::DeleteFinished).await?;
         if let Some((first, last)) = batch.first().zip(batch.last()) {
@@ -106,7 +108,8 @@ pub fn is_topic_deleted(shared: &Shared, partition: PartitionId) -> bool {
 /// Deletes the manifests one after the other, so that those that remain after an interruption describe a log without a
 /// hole. The other objects of each segment follow concurrently.
 async fn delete_objects(shared: &Shared, segments: &[Arc<RemoteSegment>]) -> Result<(), StoreError> {
-    // Its waiters are served in order, and the first failure drops them all.
+    // The semaphore serves its waiters in order, so the manifests are deleted in order. The first failure cancels all
+    // remaining deletions.
     let turn = &Semaphore::new(1);
     let mut deletions = FuturesUnordered::new();
     for segment in segments {

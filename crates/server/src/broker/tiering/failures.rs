@@ -29,7 +29,8 @@ struct State {
 }
 
 impl Failures {
-    /// Returns why the attempts have been failing for some time.
+    /// Returns the last error, once the failures have lasted long enough to be reported. Errors that need an operator
+    /// are reported at once.
     pub fn problem(&self) -> Option<String> {
         self.0.lock().problem.clone()
     }
@@ -43,7 +44,8 @@ impl Failures {
         debug!(%partition, %error, "a step of tiering failed");
         let state = &mut *self.0.lock();
         let delay = match error {
-            // The broker reports these once for all partitions. They neither begin nor end a problem of this one.
+            // The broker reports these errors once for all partitions. They neither start nor end a problem of this
+            // partition.
             TierError::Unconfirmed(_) | TierError::Outage => return config.task_interval,
             TierError::Storage(_)
             | TierError::Damaged(_)

@@ -20,7 +20,7 @@ pub async fn apply_retention(
     let listed = snapshot.listed.clone();
     let raised = handle.run(move |partition| {
         partition.handle.check_leader_epoch(epoch)?;
-        // The log or its config may have changed.
+        // Check the reason again inside the shard, because the log or its config may have changed since the snapshot.
         let holds = Snapshot::new(Local::of(partition)?, listed).facts().log_start_for(reason) >= log_start;
         if holds && !partition.is_in_conflict {
             partition.delete_records(log_start).map(|()| true)

@@ -91,7 +91,8 @@ struct Progress {
     last_batch: Option<(Offset, u32)>,
     /// The leader epoch in which the partition was last known to have that batch.
     epoch: LeaderEpoch,
-    /// The records so far, until they include everything that any leader had committed.
+    /// The catalog that this pass is building. It replaces the known catalog, and becomes `None`, once it has every
+    /// record that any leader had committed.
     loading: Option<Catalog>,
 }
 
@@ -180,7 +181,7 @@ impl MetadataTopic {
         readable
     }
 
-    /// Makes the catalog include the records of `partition` that were committed at `since`.
+    /// Reads until the catalog has all records about `partition` that were committed at the time `since`.
     pub async fn catch_up(&self, partition: PartitionId, since: Instant) -> Result<(), MetadataError> {
         let topic = self.topic_or_create()?;
         self.read(&topic, metadata_partition(partition, topic.partitions.len()), Some(since), Offset::ZERO)
@@ -217,8 +218,8 @@ impl MetadataTopic {
         self.read(&topic, index, None, offset + count).await
     }
 
-    /// Reads a partition to its end, which must be at least `end`. An earlier read serves instead if it has reached
-    /// `end`, and began after `since` if that is given.
+    /// Reads a partition to its end, which must be at least `end`. With `since`, it reuses the result of a read that
+    /// began after that time. Without it, no read is needed if an earlier one has reached `end`.
     pub async fn read(
         &self,
         topic: &TopicImage,
@@ -229,7 +230,8 @@ impl MetadataTopic {
         let cursor = {
             let mut state = self.state.lock();
             if state.shape != shape(topic) {
-                // The caller's image may be older than that of the last reset.
+                // The topic's id or partition count differs from that of the known state. Reset the state only if the
+                // caller's image is current; it may be older than the image of the last reset.
                 if self.topic().is_none_or(|current| shape(&current) != shape(topic)) {
                     let error = ErrorCode::UnknownTopicOrPartition;
                     return Err(MetadataError::Failed { action: "read", index, error });
@@ -256,7 +258,8 @@ impl MetadataTopic {
         result.map_err(|error| MetadataError::Failed { action: "read", index, error })
     }
 
-    /// Reads from the current leader, which may be another than that in `topic`, and then from each successor.
+    /// Reads from the partition's current leader, which may differ from the leader in `topic`. If the leader changes
+    /// during the read, it continues with the new one.
     async fn read_from_leader(
         &self,
         topic: &TopicImage,
@@ -275,7 +278,8 @@ impl MetadataTopic {
         }
     }
 
-    /// It can be cancelled, because `known` and the catalog advance together.
+    /// Reads a partition from one leader, at least up to `end`. It is safe to cancel, because `known` and the catalog
+    /// advance together.
     async fn read_to_end(
         &self,
         (topic, source): (&TopicImage, Destination),
@@ -284,7 +288,8 @@ impl MetadataTopic {
     ) -> Result<(), ErrorCode> {
         let (index, epoch) = (source.index, leader_epoch(topic, source.index));
         if known.as_ref().is_none_or(|it| it.loading.is_some() || it.epoch != epoch) {
-            // Unlike a fetch, this fails while a new leader's high watermark may be too low.
+            // Get the end from ListOffsets. Unlike a fetch, it fails while a new leader's high watermark may still be
+            // too low.
             let latest = self.list_offset(&source, LATEST).await?;
             end = end.max(latest);
             if let Some(progress) = known.as_mut().filter(|it| it.epoch != epoch) {

@@ -1,8 +1,9 @@
 //! Finds the segments that the catalog lists and the store lacks, by listing a partition's folder.
 //!
-//! Every replica does that after each pass of its scrub and on request, because brokers may have different stores
-//! during a roll. A leader also does it on a suspicion. A replica repeats it for as long as it reports a segment. A
-//! listing that fails, or that is not of the confirmed store, changes nothing.
+//! Every replica lists its folder after each pass of its scrub and on request, because brokers may have different
+//! stores during a roll. A leader also lists it when another step suggests a missing segment. A replica repeats the
+//! listing for as long as it reports a missing segment. A listing changes nothing if it fails, or if the store is not
+//! confirmed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,13 +27,13 @@ struct State {
     /// The key of one missing object, by the id of its segment.
     objects: BTreeMap<Uuid, String>,
     is_suspected: bool,
-    /// The last pass of the scrub that an attempt has followed.
+    /// The start of the last scrub pass for which a listing has been attempted.
     scrub_pass: Option<Millis>,
     attempted_at: Option<Instant>,
-    /// The number of requests for a listing, and that of those which an attempt has followed.
+    /// The number of requests for a listing.
     requests: u64,
     served_requests: u64,
-    /// Whether the last attempt has failed, although the broker may list.
+    /// Whether the last attempt has failed. A listing that the store denies does not count as a failure.
     has_failed: bool,
 }
 
@@ -74,7 +75,7 @@ impl MissingSegments {
         self.0.lock().is_suspected = true;
     }
 
-    /// Returns whether no attempt has followed the last pass of the scrub.
+    /// Returns whether a listing is due, because none has been attempted since the scrub's last pass.
     pub fn is_scrub_pending(&self, handle: &PartitionHandle) -> bool {
         let last_pass = handle.view().scrub_state().last_pass;
         self.0.lock().scrub_pass != last_pass
@@ -155,7 +156,7 @@ async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<BTreeMap<Uuid
     shared.ownership.last_check()?;
     let id = partition_id(handle);
     shared.metadata.catch_up(id, Instant::now()).await?;
-    // The objects of these segments were complete before the listing.
+    // Take the catalog's segments before the listing, so that all their objects were complete when the listing began.
     let mut listed = shared.metadata.segments(id);
     listed.retain(|it| it.is_readable());
     if listed.is_empty() {
@@ -165,9 +166,10 @@ async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<BTreeMap<Uuid
     let with_key = |segment| Some((segment, missing_object(shared.storage.prefix(), segment, &objects)?));
     let mut missing = Vec::from_iter(listed.iter().map(|it| &*it.segment).filter_map(with_key));
     if !missing.is_empty() {
-        // A mount that has vanished is empty too.
+        // Confirm the store again, because a vanished mount would make every object look missing.
         shared.ownership.confirm().await?;
-        // A deletion is recorded before it removes an object.
+        // Read the catalog again, and skip the segments that are being deleted. A deletion is recorded before it
+        // removes any object.
         shared.metadata.catch_up(id, Instant::now()).await?;
         missing.retain(|(segment, _)| shared.metadata.state(segment) == Some(SegmentState::CopyFinished));
     }

@@ -1,7 +1,8 @@
 //! Deletes the segments of deleted topics.
 //!
-//! The leader of the metadata partition that lists them does that, so it survives the loss of any broker. That leader
-//! may be an Apache Kafka broker, which does not. Every broker therefore also deletes those that stay for long.
+//! The leader of the `__remote_log_metadata` partition that lists the segments deletes them, so the cleanup survives
+//! the loss of any broker. If that leader is an Apache Kafka broker, it does not delete them. Every broker therefore
+//! also deletes the segments that remain for a long time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,10 +1,11 @@
 //! Whether the store that this broker has opened is its cluster's. [`Claims::owner`] decides that.
 //!
-//! Any bucket or directory may be writable: one with a mistyped prefix, or the mount point of a missing mount. Only the
-//! cluster's [`Marker`] proves the right one, and only the [leases](super::store::leases) that no copy of the cluster
-//! or of the store is in use too. Without that proof a broker copies nothing, deletes no object, applies no local
-//! retention and writes no backup. Each of those steps reads the marker and the lease itself, because a mount can
-//! vanish.
+//! That a bucket or directory is writable proves nothing: it may have a mistyped prefix, or be the mount point of a
+//! missing mount. Only the cluster's [`Marker`] proves that the store is the right one. Only the
+//! [leases](super::leases) prove that no copy of the cluster or of the store is in use too.
+//!
+//! Without both proofs, a broker copies nothing, deletes no object, applies no local retention and writes no backup.
+//! Each of those steps reads the marker and the lease itself, because a mount can vanish.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub struct Ownership {
     /// The incarnation id with which this process has registered, and the cluster's next producer id at that time.
     start: OnceLock<(Uuid, i64)>,
     state: Mutex<State>,
-    /// Asks for the next check.
+    /// Wakes the task that checks the store.
     pub changed: Notify,
 }
 
@@ -106,7 +107,8 @@ impl Ownership {
         self.state.lock().owner()
     }
 
-    /// Returns a number that changes when another copy of the cluster may have used the store, while that is confirmed.
+    /// Returns the current *term*, or `None` unless the store is confirmed. The term changes whenever this process
+    /// takes its lease again, because another copy of the cluster may have used the store in between.
     pub fn term(&self) -> Option<u64> {
         let state = self.state.lock();
         (state.owner() == Owner::Confirmed).then_some(state.terms)
@@ -231,7 +233,7 @@ impl Ownership {
             state.confirmed_at = Instant::now();
         }
         let after = state.owner();
-        // Another copy of the store may have the objects that this one lacks.
+        // While the store is in doubt, a missing object proves no loss, because another copy of the store may have it.
         self.storage.set_doubted(state.marker.is_err() || after == Owner::Split);
         if (before == Owner::Confirmed) != (after == Owner::Confirmed) {
             self.changed.notify_one();
@@ -253,7 +255,7 @@ impl State {
         Claims { marker: check(&self.marker), backup: check(&self.history), rival, tenure, sharing }.owner()
     }
 
-    /// Explains [`Self::owner`], unless that is confirmed.
+    /// Fails with the reason why the store is not confirmed, if it is not.
     fn check(&self) -> Result<(), Doubt> {
         self.marker.clone()?;
         if let Err(Doubt::Wrong(_)) = self.history {

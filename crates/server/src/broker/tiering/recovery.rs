@@ -49,7 +49,7 @@ impl Checks {
             return Ok(());
         }
         let has_evidence = if handle.mirror().is_some_and(|it| it.state.is_read_only()) {
-            // A mirror copies missing records again.
+            // A mirror's leader needs no check, because it copies any missing records from its source again.
             end_conflict(shared, handle, epoch).await.map(|()| true)?
         } else {
             let is_listed = term.is_some_and(|term| self.passed.lock().is_some_and(|it| it.1 == term));
@@ -66,7 +66,8 @@ impl Checks {
     }
 }
 
-/// Returns whether the leader serves its log, and no further evidence can change that.
+/// Carries out the decision for the findings. Returns whether the check is final: the leader serves its log, and no
+/// evidence was missing.
 async fn carry_out(
     shared: &Shared,
     handle: &PartitionHandle,
@@ -105,7 +106,8 @@ async fn carry_out(
     }
     match failure {
         None => Ok(true),
-        // The broker reports that, and starts a round when it changes.
+        // An unconfirmed store is no error of this partition. The broker reports it, and starts a new round once the
+        // store's state changes.
         Some(TierError::Unconfirmed(_)) => Ok(false),
         Some(error) => Err(error),
     }
@@ -155,7 +157,7 @@ async fn change_record(
     epoch: LeaderEpoch,
     value: Option<String>,
 ) -> Result<(), TierError> {
-    // A leader that has been replaced finds the segments of its successor.
+    // Make sure that this broker still leads. A replaced leader would mistake its successor's segments for a conflict.
     shared.await_committed().await?;
     let (image, index) = (shared.broker.image().clone(), handle.name.partition);
     let known = image.topics.by_id(handle.topic_id).and_then(|it| it.partitions.get(&index));

@@ -76,7 +76,7 @@ pub struct TierStatus {
     pub lag_bytes: u64,
     /// When the oldest record that is not in the store was appended.
     pub untiered_since: Option<Millis>,
-    /// The age by which the configs of a leader have a record copied, if they bound it.
+    /// On a leader, the age by which a record must have been copied, if the configs set such a bound.
     pub untiered_ms_max: Option<i64>,
     /// The segments that the leader has yet to delete.
     pub deletion_backlog: usize,
@@ -132,7 +132,8 @@ impl TieredReplica {
         }
     }
 
-    /// Returns whether the listing that follows a pass of the scrub has yet to end, and starts it at once.
+    /// Starts the listing of the replica's objects at once, if a pass of the scrub has made it due. Returns whether
+    /// that listing is still pending.
     pub fn hasten_scrub(&self) -> bool {
         let is_pending = self.missing.is_scrub_pending(&self.handle);
         if is_pending {
@@ -259,7 +260,8 @@ impl TieredReplica {
             });
             applied.await?;
         }
-        // Until its start is settled, a reader must wait instead of failing at a hole that may be none.
+        // While the log start offset is only assumed, a hole may not be real. Readers then get no tier, so that they
+        // wait instead of failing.
         let is_settled = !self.handle.view().is_start_assumed() || snapshot.tier.hole().is_none();
         self.remote.set_tier(is_settled.then(|| snapshot.tier.clone()));
         Ok(snapshot)
@@ -317,7 +319,8 @@ impl TieredReplica {
             return Ok(false);
         }
         let Snapshot { local, tier, .. } = self.refresh(shared).await?;
-        // Until a rebuild, new records would be apart from those of the earlier segments.
+        // If the metadata topic's partition count has changed, copy nothing until a rebuild. The records of new
+        // segments would go to another partition than those of the earlier segments.
         let is_misplaced = tier.hole().is_some() && shared.metadata.is_misplaced(partition_id(&self.handle));
         let Some(epoch) = local.leader_epoch.filter(|_| !is_misplaced) else { return Ok(false) };
         shared.ownership.last_check()?;

@@ -67,7 +67,7 @@ pub struct Shared {
     receipts: tokio::sync::Mutex<()>,
 }
 
-/// The evidence that the image has had every change that was committed before some moment.
+/// A proof that the image was current at some moment: it had every change that was committed before then.
 #[derive(Clone, Copy)]
 pub struct CurrentImage(());
 
@@ -172,7 +172,8 @@ impl Shared {
         let peers = Arc::new(PeerClient::for_purpose(&broker, network, "tiering"));
         let layers = broker.layers();
         let pool = |key: BrokerKey<i32>| layers.get(key) as usize;
-        // An upload holds two parts, and all of them together no more memory than the cache.
+        // Each upload holds two parts in memory. Limit the uploads so that together they need no more memory than the
+        // cache.
         let copies = pool(broker_key!("remote.log.manager.copier.thread.pool.size"))
             .min(cache_bytes / (2 * PART_BYTES));
         let deletions = pool(broker_key!("remote.log.manager.expiration.thread.pool.size"));
@@ -242,7 +243,8 @@ impl Shared {
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let response = self.broker.controller.incremental_alter_configs(request).await;
         let response = response.map_err(|error| TierError::Unrecorded(error.to_string()))?;
-        // Without the right to describe the quorum, the caller's next attempt finds the new image.
+        // This wait fails without the right to describe the quorum. That is harmless, because the caller's next attempt
+        // finds the new image.
         let _ = self.await_committed().await;
         match response.responses.first().map(|it| checked(it.error_code)) {
             Some(Ok(())) => Ok(()),
@@ -277,12 +279,14 @@ impl Shared {
     /// Waits until the image has every change that was committed before the call. An older one may lack a new topic or
     /// its tiering, whose segments would then look like garbage.
     pub async fn await_current_image(&self) -> Result<CurrentImage, TierError> {
-        // A replaced controller notices that within one and a half fetch timeouts.
+        // First wait until a replaced controller must have stepped down, which takes one and a half fetch timeouts. The
+        // response below then comes from a current controller.
         sleep(Duration::from_millis(self.broker.config.quorum.fetch_timeout_ms.max(0) as u64 * 3 / 2)).await;
         self.await_committed().await.map(CurrentImage)
     }
 
-    /// Waits until the image has what the controller has committed, although that may just have been replaced.
+    /// Waits until the image has everything that the controller reports as committed. That controller may just have
+    /// been replaced, so the image can still lack its successor's changes.
     pub async fn await_committed(&self) -> Result<(), TierError> {
         let last = self.broker.controller.last_offset().await.ok_or(TierError::StaleImage)?;
         let _ = timeout(IMAGE_TIMEOUT, self.images.wait_for(last)).await;

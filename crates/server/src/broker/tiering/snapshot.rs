@@ -92,7 +92,8 @@ impl Local {
 }
 
 impl Snapshot {
-    /// Uses the catalog as far as it has been read. That is read after the log, so it lists what the log has dropped.
+    /// Takes a snapshot, with the catalog as far as it has been read. The catalog is copied after the log, so it lists
+    /// every segment that the log has already dropped.
     pub async fn take(shared: &Shared, handle: &PartitionHandle) -> Result<Self, TierError> {
         let (local, id) = (handle.run(|partition| Local::of(partition)).await?, partition_id(handle));
         let listed = shared.metadata.with_catalog(id, |catalog| Listed {

@@ -52,12 +52,13 @@ impl Attempt<'_> {
 
     /// Returns the source of the new copy.
     async fn replace_log(&mut self) -> Result<Result<Source, Failure>, StorageError> {
-        // The batches are collected in a file, from which the new segments are written. The check precedes the
-        // refresh, which stops the cleaner.
+        // A refresh needs twice the log's size: the batches are collected in a file, from which the new segments are
+        // written. Check that before the refresh begins, because a refresh stops the cleaner.
         let needed_bytes = 2 * self.handle.view().size_bytes();
         if self.dir.is_full() || self.dir.space()?.1 < needed_bytes {
             let (dir, mib) = (self.dir.path().display(), needed_bytes.div_ceil(1 << 20));
-            // Only an operator can make room, so this never lets the replica join with its old log.
+            // A lack of space does not count as a failed refresh, so it never lets the replica join the ISR with its
+            // old log. Only an operator can make room.
             self.handle.view().reset_refresh_failures();
             return Ok(Err(Failure::passing(format!(
                 "{dir} needs {mib} MiB of free space; free it, or stop the broker and delete the partition's directory"

@@ -37,7 +37,8 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// Returns whether the backup is not this cluster's to write.
+    /// Returns whether this cluster must not write the backup, because it belongs to another cluster or copy, or cannot
+    /// be read.
     pub fn is_clash(&self) -> bool {
         matches!(self, Self::Foreign(_) | Self::Diverged(_) | Self::Unreadable(..))
     }

@@ -21,7 +21,8 @@ use super::series::{keys, versions};
 use crate::broker::tiering::ownership::Doubt;
 use crate::broker::tiering::shared::Shared;
 
-/// The number of images that a backup keeps. An earlier one can undo a slip that the newest has recorded.
+/// The number of images that a backup keeps. With an earlier image, a restore can undo an operator's mistake that the
+/// newest image includes.
 const IMAGES_KEPT: usize = 16;
 /// How long an image waits for the controller to record its receipt.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,13 +42,15 @@ struct State {
     removals: u64,
     /// Since when the newest image has differed from this broker's.
     outdated_since: Option<Instant>,
-    /// The id for the next image, from the first attempt to record it until that image is written.
+    /// The id of the receipt for the next image. It is kept from the first attempt to record the receipt until the
+    /// image is written, so that retries use the same id.
     receipt: Option<Uuid>,
 }
 
 /// What is known of the newest readable image.
 struct Newest {
-    /// The last key at the time, and the cluster's configs for which `authorship` holds.
+    /// The newest key and the cluster's ownership configs at the time of the check. `authorship` is valid only while
+    /// both are unchanged.
     checked: (String, StoreOwner),
     offset: Offset,
     authorship: Authorship,
@@ -91,7 +94,8 @@ impl Images {
         let (backup, defaults) = encode(shared, image, None)?;
         let (fingerprint, is_designated) = (Some(backup.fingerprint()), broker.is_designated());
         let newest = state.newest.as_ref();
-        // The defaults come from each broker's own file.
+        // Only the designated broker compares the defaults. They come from each broker's own file, so they may differ
+        // between brokers.
         if newest
             .is_some_and(|it| it.fingerprint == fingerprint && (!is_designated || it.defaults == defaults))
         {
@@ -105,7 +109,8 @@ impl Images {
             return Ok(false);
         }
         let receipt = *state.receipt.get_or_insert_with(random::uuid);
-        // The loss of the quorum must not keep its last changes from the backup.
+        // Write the image even if the receipt cannot be recorded. After the loss of the quorum, its last changes must
+        // still reach the backup.
         let offset = broker.image().provenance.offset;
         let _ = timeout(RECEIPT_TIMEOUT, shared.record_receipt(receipt, offset)).await;
         let image = &*Arc::clone(&broker.image());
@@ -158,7 +163,8 @@ impl State {
             Authorship::Foreign => Err(BackupError::Foreign(folder)),
             Authorship::KnownDiverged => Err(BackupError::Diverged(folder)),
             Authorship::Ahead | Authorship::Diverged => {
-                // The evidence fades as offsets grow and brokers restart. After a failure, the next call stores it.
+                // Store the divergence in the metadata, because it becomes harder to detect as offsets grow and brokers
+                // restart. If this fails, the next call tries again.
                 let _ = shared.set_hidden_config(DIVERGED, Some(newest.offset.to_string())).await;
                 Err(BackupError::Diverged(folder))
             }

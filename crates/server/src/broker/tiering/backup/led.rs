@@ -67,7 +67,8 @@ impl LedParts {
         }
     }
 
-    /// `round` must grow with each call of this process.
+    /// Backs up the log start offsets of the tiered partitions that this broker leads. `round` is a part of the
+    /// object's version, so it must grow with each call in this process.
     pub async fn write_log_starts(&mut self, round: i64) -> Result<(), BackupError> {
         let (shared, series) = (&*self.shared, Series::LogStarts(self.shared.broker.node_id));
         let starts = match &mut self.log_starts {
@@ -102,7 +103,8 @@ impl LedParts {
             }
             let known = earlier.remove(&index).filter(|it| it.epoch == epoch);
             let mut led = known.unwrap_or(LedOffsets { epoch, end: None, fingerprint: None, retained: None });
-            // During an outage, each partition would wait for its own deadline.
+            // Skip the remaining partitions after an error of the store. During an outage, each would wait for its own
+            // timeout.
             if (scope == Scope::All || led.end.is_none()) && !matches!(result, Err(BackupError::Store(_))) {
                 result = led.write(&self.shared, handle).await.and(result);
             }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::error::BackupError;
 
-/// How much longer than two intervals a part may be out of date without an error before that is reported.
+/// A part that has had no error is reported once it is out of date by two intervals plus this time.
 const SLACK: Duration = Duration::from_secs(60);
 
 /// The parts of a backup, which fail independently.
@@ -46,7 +46,7 @@ struct PartStatus {
     /// When the store was last known to have the current content, or else when the broker started.
     current_at: Instant,
     has_failed: bool,
-    /// The error, unless the attempt before it has succeeded.
+    /// The error to report. A first failure is not reported, unless it shows that the backup is not this cluster's.
     problem: Option<String>,
 }
 

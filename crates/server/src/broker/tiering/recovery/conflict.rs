@@ -27,7 +27,7 @@ use crate::broker::tiering::store::leases::SharedLeases;
 /// How long a lease may take to expire, and the followers to truncate their logs.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The number of segments that [`Side::Log`] gives up, if a leader does not have that choice.
+/// The value of `tier_loss_segments` for a blocked leader, which cannot choose [`Side::Log`].
 const NO_CHOICE: i32 = -1;
 
 /// The log that an operator keeps.
@@ -90,7 +90,8 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     let replaced = snapshot.readable().into_iter().filter(|it| it.end > log.log_start && !log.includes(it));
     let lost: Vec<_> = foreign.iter().cloned().chain(replaced).map(|it| it.start).collect();
     let continuation = Continuation::plan(shared, handle, &snapshot, epoch, &last).await?;
-    // Leader epochs that repeat do not show where the logs diverge.
+    // The two logs may use the same leader epochs, which then do not show where they diverge. Unless the log is a
+    // prefix of the store's, only the tiered offsets are known to be equal.
     let equal_end = if is_prefix { log.log_end } else { snapshot.tier.pending_offset() };
     let outline = RebuildConflict {
         log_end_offset: log.log_end.0,
@@ -133,7 +134,8 @@ pub async fn keep(
     seen: &RebuildConflict,
 ) -> Result<(), TierError> {
     let is_seen = |it: &Conflict| {
-        // The decision for another partition may have taken the store.
+        // The conflict still matches if it no longer needs to take the store. Resolving another partition's conflict
+        // may already have taken it.
         RebuildConflict { takes_store: seen.takes_store, ..it.outline } == *seen
             && (seen.takes_store || !it.outline.takes_store)
     };
@@ -165,7 +167,8 @@ pub async fn keep(
     end_conflict(shared, handle, epoch).await
 }
 
-/// Lets a blocked leader continue after the tier, as it would by itself with the last segment.
+/// Makes a blocked leader continue after the tier. It would do that automatically if the tier's last segment were
+/// readable.
 async fn unblock(
     shared: &Shared,
     handle: &PartitionHandle,
@@ -179,7 +182,7 @@ async fn unblock(
     }
     shared.ownership.confirm().await?;
     let mut continuation = conflict.continuation;
-    // The operator has seen it.
+    // The operator has seen the damage, and has accepted the loss of the producer state.
     continuation.damage = None;
     continuation.carry_out(shared, handle, Offset(conflict.outline.log_end_offset)).await?;
     warn!(partition = %handle.name, segment = %conflict.last.id,

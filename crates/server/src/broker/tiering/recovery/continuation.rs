@@ -19,7 +19,7 @@ pub struct Continuation {
     start: LocalStart,
     /// The first local offset that the store lacks, or has in another leader epoch.
     pub untiered: Offset,
-    /// The log afterwards, and the segments of it that only the store has.
+    /// The log as it will be after the continuation.
     pub log: LocalLog,
     pub unlisted: Vec<Arc<RemoteSegment>>,
     /// Why the last segment cannot be read. The log then forgets its producers, which needs an operator's consent.
@@ -65,7 +65,8 @@ impl Continuation {
         Ok(Self { epoch, start, untiered: stored.min(divergence), log, unlisted, damage })
     }
 
-    /// Fails unless there is no [`Self::damage`], the log still ends at `log_end`, and the leader has not appended.
+    /// Replaces the leader's local log, so that it continues after the tier. Fails if there is [`Self::damage`], if the
+    /// log no longer ends at `log_end`, or if the leader has appended.
     pub async fn carry_out(
         self,
         shared: &Shared,

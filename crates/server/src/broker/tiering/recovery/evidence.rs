@@ -30,10 +30,10 @@ const CANDIDATES_MAX: usize = 4;
 pub struct Findings {
     pub evidence: Evidence,
     pub snapshot: Snapshot,
-    /// The segments that the relations of the catalog and of the store rest on.
+    /// The catalog's segment on which the comparison with the catalog is based.
     pub listed: Option<Arc<RemoteSegment>>,
     pub unlisted: Option<(Arc<RemoteSegment>, LastBatch)>,
-    /// Whether the store's listing, if there was one, lacks a segment that the catalog had before it.
+    /// Whether the store was listed, and lacks a segment that the catalog had before that listing began.
     pub lacks_segments: bool,
     /// Why a source could not be read.
     pub failure: Option<TierError>,
@@ -68,7 +68,8 @@ pub async fn gather(
     let (leader, has_conflict) = (snapshot.leader_log(epoch), snapshot.local.is_in_conflict);
     let readable = own_segments(handle, &snapshot, snapshot.readable());
     let known = leader.compare_listed(&readable, has_conflict);
-    // The listing below leaves out the segments that the catalog had when it could last be read.
+    // The store's listing below omits the segments that the catalog had when it was last read. If the catalog is
+    // unreadable now, those segments could hide a conflict.
     let hides_segments = loaded.is_err() && matches!(known.0, Relation::Ahead | Relation::Differs);
     let (catalog, listed) = match known {
         _ if loaded.is_err() => (Relation::Unknown, None),
@@ -109,7 +110,8 @@ pub async fn gather(
     })
 }
 
-/// Returns when a leader stops waiting for the store. One that is known to be old waits for as long as the store works.
+/// Completes when the leader should stop waiting for the store. While the cluster is known to be an older copy, it does
+/// not complete.
 async fn lose_patience(shared: &Shared) {
     sleep(SOURCE_TIMEOUT).await;
     while shared.ownership.owner() == Owner::OlderCopy {
@@ -156,12 +158,13 @@ async fn read_store(
         readable.iter().any(|it| missing_object(shared.storage.prefix(), it, &objects).is_some());
     let mut unlisted = select_unlisted(shared, handle, snapshot, segments, log == LogState::Lost).await?;
     if unlisted.iter().any(|it| it.last_epoch() >= epoch) {
-        // A successor of this leader lists a segment before it uploads it.
+        // Read the catalog again. A later leader records a segment there before it uploads it, so the segment may not
+        // be unlisted after all.
         shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
         unlisted.retain(|it| shared.metadata.state(it).is_none());
     }
     let Some(newest) = newest_unlisted(&readable, &unlisted, &snapshot.local.log) else {
-        // A mount that has vanished is empty too.
+        // An empty listing counts only if the marker is still there, because a vanished mount looks empty too.
         shared.ownership.check_marker().await?;
         return Ok(Stored { newest: None, lacks_segments });
     };
@@ -169,8 +172,8 @@ async fn read_store(
     Ok(Stored { newest: Some((newest.clone(), batch)), lacks_segments })
 }
 
-/// Returns the segments that only the store has. A restore leaves some segments of its source out on purpose, which
-/// count only `with_source`.
+/// Returns the segments that the store has and the catalog lacks. A restore omits some segments of its source cluster
+/// on purpose; they are included only if `with_source` is set.
 pub async fn unlisted(
     shared: &Shared,
     handle: &PartitionHandle,
@@ -199,7 +202,8 @@ async fn select_unlisted(
     Ok(own_segments(handle, snapshot, segments))
 }
 
-/// Removes the segments of a log that a mirror has replaced. It may have stopped before they were deleted.
+/// Removes the segments of an earlier log that a mirror has replaced. They can remain if the mirror was stopped before
+/// they were deleted.
 fn own_segments(
     handle: &PartitionHandle,
     snapshot: &Snapshot,
@@ -237,7 +241,8 @@ pub async fn compare_batch(
     let read = timeout(READ_TIMEOUT, remote.local_and_stored_header(&snapshot.tier, holder, offset)).await;
     let headers =
         read.map_err(|_| TierError::Uncompared)?.map_err(|error| TierError::Damaged(error.to_string()))?;
-    // Compaction and repair remove records from one replica's batch.
+    // Different checksums prove different records only if both batches are complete. Compaction or a repair may have
+    // removed records from one replica's batch.
     let is_complete = |it: &BatchHeader| it.record_count.checked_sub(1) == Some(it.last_offset_delta);
     Ok(match headers {
         Some((local, stored)) if is_complete(&local) && is_complete(&stored) && local.crc != stored.crc => {

@@ -36,7 +36,7 @@ pub struct Rebuild {
     pub retained_offset: Offset,
     /// The first offsets that stay missing.
     pub hole: Option<Range<Offset>>,
-    /// Why each of the other manifests cannot be used.
+    /// One message for each manifest that the rebuild cannot use, with the reason.
     pub unusable: Vec<String>,
     /// With a conflict, the other fields say what follows if the tier is kept.
     pub conflict: Option<RebuildConflict>,
@@ -71,7 +71,8 @@ pub async fn plan(
             }
             Err(error) => Some(error.to_string()),
         };
-        // Local retention would replace the leader's records by theirs.
+        // Leave out the segments that overlap the local log, because their records may differ from the leader's. Once
+        // they were listed, local retention would delete the leader's records in their favour.
         if let Some(doubt) = doubt {
             inventory.segments.retain(|it| it.start < log.local_start());
             inventory.unusable.push(format!("of each segment from offset {} on: {doubt}", log.local_start()));
@@ -161,8 +162,9 @@ pub async fn register(shared: &Shared, handle: &PartitionHandle) -> Result<Rebui
     let planned = std::mem::take(&mut rebuild.plan.added);
     for segments in planned.chunks(SEGMENTS_PER_BATCH) {
         shared.metadata.advance(segments, SegmentState::CopyStarted).await?;
-        // The catalog forgets a deletion that has finished, so only the store shows one since the plan. A later one
-        // is recorded after the start, and takes precedence.
+        // Check that the segments are still in the store. A deletion may have finished since the plan was made, and the
+        // catalog keeps no trace of a finished deletion. A deletion that begins later is recorded after the
+        // COPY_STARTED above, and takes precedence over COPY_FINISHED.
         let stored = still_stored(shared, segments).await?;
         shared.metadata.advance(&stored, SegmentState::CopyFinished).await?;
         rebuild.plan.added.extend(stored);

@@ -17,7 +17,7 @@ use crate::broker::partition::PartitionHandle;
 use crate::broker::tiering::deletion::{self, Reason};
 use crate::broker::tiering::shared::{Shared, TierError, partition_id};
 
-/// How long a damaged segment is not read and sent again.
+/// The pause before a damaged segment is read and uploaded again.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(300);
 
 /// The copy that one replica has begun.
@@ -29,9 +29,11 @@ struct Attempt {
     epoch: LeaderEpoch,
     /// Whether its objects have been written, although perhaps not to the cluster's store.
     is_sent: bool,
-    /// Whether they are confirmed, after which COPY_FINISHED may have been written.
+    /// Whether the objects are confirmed to be in the cluster's store. From then on, COPY_FINISHED may have been
+    /// written.
     is_uploaded: bool,
-    /// Why the segment could not be read, when, and after how many changes of the log. A repair is such a change.
+    /// Why the segment could not be read, when that was, and the log's change count at the time. A later change, such
+    /// as a repair, ends the pause early.
     damage: Option<(String, Instant, u64)>,
 }
 
@@ -67,14 +69,15 @@ impl Copier {
         let Some(Attempt { segment, .. }) = &self.0 else { return Ok(None) };
         shared.metadata.advance(std::slice::from_ref(segment), SegmentState::CopyFinished).await?;
         let is_finished = shared.metadata.state(segment) == Some(SegmentState::CopyFinished);
-        // Otherwise another broker has deleted it in the meantime.
+        // If the copy is not finished now, another broker has deleted the segment in the meantime.
         let Some(Attempt { segment, .. }) = self.0.take().filter(|_| is_finished) else { return Ok(None) };
         let RemoteSegment { start, end, size_bytes, .. } = *segment;
         info!(partition = %handle.name, %start, %end, bytes = size_bytes, "copied a segment to the tier");
         Ok(Some(segment))
     }
 
-    /// Leaves an attempt that is uploaded, or none if the copy must start again.
+    /// Uploads a segment. On success, the attempt is marked as uploaded, or it is abandoned if the copy must start
+    /// again.
     async fn upload(
         &mut self,
         shared: &Shared,
@@ -85,12 +88,13 @@ impl Copier {
         // The semaphore is never closed.
         let _permit = shared.copies.acquire().await;
         handle.check_leader_epoch(epoch)?;
-        // During an outage, the probe finds out when another attempt is worth reading the segment for.
+        // Do not read the segment during an outage. The store's probe detects when uploads can work again.
         if !shared.storage.store().is_writable() {
             return Err(TierError::Outage);
         }
         shared.ownership.confirm().await?;
-        // A crash must not take records from the leader that the tier has.
+        // Sync the segment before it is uploaded. Otherwise a crash could leave the leader without records that the
+        // tier has.
         make_durable(handle, job.offsets().end)?;
         let changes = handle.view().changes();
         loops::interleave().await;
@@ -118,15 +122,18 @@ impl Copier {
         handle.check_leader_epoch(epoch)?;
         let is_wanted = match uploaded {
             Ok(()) => {
-                // The objects may have gone to an empty mount point.
+                // Confirm the store again. If its mount has vanished meanwhile, the objects were written to the empty
+                // mount point.
                 shared.ownership.confirm().await?;
-                // A deletion that began during the upload may have missed objects. A later one cannot.
+                // Check that no deletion began during the upload, because it may have missed objects that were written
+                // after it. A later deletion finds them all.
                 shared.metadata.catch_up(segment.partition, Instant::now()).await?;
                 shared.metadata.state(&segment) == Some(SegmentState::CopyStarted)
             }
             Err(UploadError::Store(error)) => return Err(error.into()),
             Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {
-                // Damage that the log has recorded fails the next export at once, until it is repaired.
+                // Only damage that the log has not recorded needs a pause. Recorded damage makes the next export fail
+                // at once, until it is repaired.
                 let is_recorded = handle.view().needs_repair() || handle.view().changes() != changes;
                 attempt.damage = (!is_recorded).then(|| (cause.clone(), Instant::now(), changes));
                 return Err(TierError::Damaged(cause));
@@ -145,7 +152,8 @@ impl Copier {
         self.0.is_some()
     }
 
-    /// Leaves the unfinished copy to [`delete_abandoned`]. One that may count as finished is left to a later leader.
+    /// Gives up the unfinished copy, which [`delete_abandoned`] then deletes. A copy that may already be recorded as
+    /// finished is not deleted; a later leader handles it.
     pub fn abandon(&mut self, shared: &Shared) {
         shared.abandoned.lock().extend(self.0.take().filter(|it| !it.is_uploaded).map(|it| it.segment));
     }

@@ -20,7 +20,7 @@ use crate::broker::tiering::snapshot::Snapshot;
 pub struct Release(Mutex<BTreeSet<Uuid>>);
 
 impl Release {
-    /// Records a copy that this broker has made. That counts only for the next update.
+    /// Records a copy that this broker has just uploaded, so that the next update need not look it up.
     pub fn add(&self, segment: Uuid) {
         self.0.lock().insert(segment);
     }
@@ -60,7 +60,8 @@ impl Release {
         outcome
     }
 
-    /// Raises `end` over the copies that the store has. It looks up only those that retention will soon need.
+    /// Advances `end` past each consecutive segment whose copy is in the store. It looks up only the copies of segments
+    /// that local retention will soon delete.
     async fn find_copies(
         &self,
         shared: &Shared,

@@ -24,9 +24,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How much of the tier a follower skips.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartFrom {
-    /// What the leader no longer has locally.
+    /// Only the records that the leader no longer has locally.
     LocalStart,
-    /// All of it (KIP-1023).
+    /// All tiered records (KIP-1023).
     LastTiered,
 }
 
@@ -47,7 +47,8 @@ struct State {
     search: Option<(LeaderEpoch, Restart)>,
     /// When the follower last restarted.
     restarted_at: Option<Instant>,
-    /// The offset at which the follower cannot start for lack of a segment, and the searches that have found that.
+    /// The offset at which the follower cannot start because a segment is missing, and the failures of the searches
+    /// that ran into it.
     blocked: Option<(Offset, Failures)>,
     warnings: LogLimit,
 }
@@ -111,7 +112,8 @@ impl Restarts {
     }
 }
 
-/// Searches from `preferred`, or else from the other point if the store has lost the segment that precedes it.
+/// Searches for the `preferred` restart point. If the store has lost the segment before that point, it tries the other
+/// point.
 async fn search_either(
     shared: &Shared,
     handle: &PartitionHandle,
@@ -145,7 +147,7 @@ async fn search(
             leader.list_offset(EARLIEST_PENDING_UPLOAD).await.map_or(offset, |pending| offset.max(pending));
     }
     let log_start = leader.list_offset(EARLIEST).await?;
-    // A follower with a gap fetches from there, and not from its log end.
+    // Compare with the fetch position, because a follower with a gap fetches from that gap and not from its log end.
     if offset <= log_start.max(handle.view().fetch_position().0) {
         return Ok(None);
     }
@@ -155,7 +157,8 @@ async fn search(
     candidates.sort_by_key(|it| (Reverse(it.segment.end), it.segment.id));
     let mut failure = TierError::NoSegment(offset + -1);
     for segment in candidates.iter().map(|it| &it.segment) {
-        // The segment is a part of the leader's log if that has its last epoch up to its end.
+        // The segment belongs to the leader's log if the segment's last epoch reaches at least to the segment's end in
+        // that log.
         let last_epoch = segment.last_epoch();
         if !last_epoch.is_some() || leader.epoch_end(last_epoch).await?.is_some_and(|end| end >= segment.end)
         {

@@ -1,7 +1,7 @@
 //! Makes a store the cluster's: writes the marker into it, and records the marker's id in the metadata.
 //!
-//! A cluster without a marker is new, restored, or comes from Apache Kafka or an earlier version. Its first broker
-//! claims its store unasked, but only if the segments that the cluster already has are there.
+//! A cluster without a marker is new, restored, or comes from Apache Kafka or an earlier version. One of its brokers
+//! claims the store automatically, but only if the store has the segments that the cluster already knows.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::broker::tiering::shared::{Shared, TierError, partition_id};
 
 /// The most segments that are looked up in a store.
 const SAMPLES_MAX: usize = 32;
-/// How long a broker leaves the claim to each of the first few live brokers with a lower id.
+/// The delay of a broker's claim for each live broker with a lower id, so that usually only one broker makes a claim.
 const TURN: Duration = Duration::from_secs(1);
 const TURNS_MAX: usize = 5;
 const POLL: Duration = Duration::from_millis(20);
@@ -52,7 +52,8 @@ impl Claim {
         Self { id: random::uuid(), began: Instant::now(), is_written: false }
     }
 
-    /// Returns when the cluster has a marker, which may be another broker's.
+    /// Waits until the cluster has a marker. If no other broker has claimed the store by this broker's turn, this
+    /// broker does.
     pub async fn ensure(&mut self, shared: &Shared) -> Result<(), Doubt> {
         let marker = || shared.broker.image().configs.store_owner().marker;
         let own_turn = || {
@@ -82,7 +83,8 @@ impl Claim {
                  up. Check the URL, its prefix and the mount. To use this store from now on, run `ottla tier adopt`"
             )));
         }
-        // A new cluster that merely has the id of a replaced one shares no segment with the successor.
+        // Check for a successor only if this cluster has segments. A new cluster that merely reuses the id of a
+        // replaced cluster shares no segment with that successor.
         if checked > 0
             && let Some(successor) = successor(shared).await.map_err(Doubt::unknown)?
         {
@@ -135,11 +137,12 @@ pub async fn check_adoption(shared: &Shared, leases: &SharedLeases) -> Result<Ta
     Takeover::check(shared, successor(shared).await?).await
 }
 
-/// Looks up segments from all over the catalog. If that is empty, looks for the records that replicas no longer have.
+/// Checks whether the store has a sample of the catalog's segments. If the catalog is empty, it checks for objects of
+/// the replicas whose oldest records are no longer local.
 pub async fn survey(shared: &Shared) -> Result<Survey, TierError> {
     shared.metadata.read_all().await?;
     let (mut survey, listed) = (Survey::default(), shared.metadata.readable());
-    // An outdated copy of the store lacks the newest.
+    // Start the sample at the newest segment, because an outdated copy of the store lacks the newest ones.
     for segment in listed.iter().rev().step_by(listed.len().div_ceil(SAMPLES_MAX).max(1)) {
         survey.found += usize::from(shared.storage.has(segment).await?);
         survey.checked += 1;

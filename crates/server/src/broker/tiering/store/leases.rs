@@ -1,7 +1,8 @@
 //! Reads the [`Lease`] of each broker, and writes this broker's.
 //!
-//! A process takes its lease once the last one is released or has expired. It then records a receipt, and reads all
-//! leases again, so that of two copies of a cluster that start together at least one sees the other.
+//! A process takes its broker's lease once the previous lease is released or has expired. It then records a receipt in
+//! the metadata, and reads all leases again. If two copies of a cluster start at the same time, at least one of them
+//! therefore sees the other. Such another copy is a *rival*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::broker::tiering::failures::PAUSE;
 use crate::broker::tiering::ownership::{Doubt, LeaseFindings};
 use crate::broker::tiering::shared::{Shared, TierError};
 
-/// The renewals with later metadata that show a rival. A replaced process may have had one in flight.
+/// The number of renewals with a higher metadata offset that prove a rival. One is not enough, because a replaced
+/// process of this broker may have had a renewal in flight.
 const ADVANCES_MIN: u32 = 2;
 
 pub type SharedLeases = tokio::sync::Mutex<Leases>;
@@ -32,9 +34,10 @@ pub struct Leases {
     watched: BTreeMap<NodeId, Watched>,
     /// The other brokers whose leases need no further read while the metadata has these offsets.
     settled: BTreeMap<NodeId, Expected>,
-    /// The brokers whose leases were another copy's at the last read.
+    /// The brokers whose leases a rival had written, as of the last read.
     rivals: Vec<NodeId>,
-    /// Those whose leases may yet turn out to be.
+    /// The brokers whose leases may still turn out to be a rival's. This process waits until each such lease expires or
+    /// is renewed.
     awaited: Vec<NodeId>,
 }
 
@@ -60,7 +63,7 @@ impl Watched {
 }
 
 impl Leases {
-    /// Reads the leases, and tells the ownership.
+    /// Reads the leases, and records the findings in the ownership.
     pub async fn read(&mut self, shared: &Shared) {
         let findings = self.read_all(shared).await;
         shared.ownership.set_leases(findings);
@@ -94,7 +97,9 @@ impl Leases {
                 continue;
             }
             let watched = lease.map(|lease| self.watch(broker, lease));
-            // This broker has read its own registration, and so all that its earlier processes have.
+            // Before another broker's lease is judged, the image must reach that lease's offset. This broker's own
+            // lease needs no wait: the image includes this process's registration, and so all that its earlier
+            // processes had read.
             let is_current = broker == own || findings.rival != Rival::None;
             if let Some(it) =
                 watched.filter(|it| !is_current && it.lease.offset > shared.broker.image().provenance.offset)
@@ -122,12 +127,14 @@ impl Leases {
                 }
                 _ if shared.broker.image().cluster.broker(broker).is_none() => {}
                 _ if broker == own => is_outdated = lease.map(|it| it.offset) < expected.0,
-                // A broker writes its lease before it records the receipt.
+                // A broker writes its lease before it records the receipt. So if the lease is older than the receipt,
+                // that broker uses another copy of the store.
                 _ if lease.map(|it| it.offset) < expected.0 => findings.elsewhere = Some(broker),
                 _ => _ = self.settled.insert(broker, expected),
             }
         }
-        // A copy that was made while this broker ran has a lease that is not released.
+        // If the store was copied while this broker ran, the copy has a lease that was never released, and may lack
+        // later segments.
         let is_unreleased = self.watched.get(&own).is_some_and(|it| it.lease.beat != Heartbeat::STOPPED);
         if (findings.rival, findings.tenure) == (Rival::None, Tenure::Free) && (is_outdated || is_unreleased)
         {
@@ -216,7 +223,8 @@ impl Leases {
         self.check_unused(shared).await?;
         let image = shared.broker.image().clone();
         if !self.rivals.is_empty() && image.configs.store_owner().diverged.is_none() {
-            // The leaders of other partitions must still know that unlisted segments may be a rival's.
+            // Releasing the leases removes the evidence of the rival. Record the divergence, so that the leaders of
+            // other partitions still know that unlisted segments may be the rival's.
             shared.set_hidden_config(DIVERGED, Some(image.provenance.offset.to_string())).await?;
         }
         brokers.extend(image.cluster.brokers().map(|it| it.id));
@@ -225,7 +233,8 @@ impl Leases {
             let lease = shared.ownership.read_lease(broker).await?;
             let is_outdated = lease.map(|it| it.offset) < expected(&image, broker).0;
             let is_earlier = lease.is_none_or(|it| it.process != shared.ownership.process());
-            // A broker that is down may yet find that its lease is the rival's.
+            // If there is a rival, also release the leases of fenced brokers. After its start, such a broker could find
+            // that its lease is the rival's.
             if self.rivals.contains(&broker)
                 || is_fenced && !self.rivals.is_empty()
                 || is_outdated && is_fenced
@@ -240,7 +249,7 @@ impl Leases {
     }
 }
 
-/// Returns the brokers that have a lease in the store, as far as this one may list.
+/// Returns the brokers that have a lease in the store. The result is empty if the store denies the listing.
 async fn list(shared: &Shared) -> Result<Vec<NodeId>, Doubt> {
     let key = shared.ownership.lease_key(NodeId(0))?;
     let prefix = &key[..key.len() - 1];
@@ -261,7 +270,8 @@ async fn check_last_copy(shared: &Shared, is_outdated: bool) -> Result<(), Doubt
         let lease = shared.storage.store().get(&shared.ownership.lease_key(own)?, None).await;
         since = Object::decode::<Lease>(lease.map_err(Doubt::unknown)?).map_err(Doubt::unknown)?.1;
     }
-    // After a kill, an offline partition of the catalog must not stop the tiering of all others.
+    // If the lease is only unreleased, as after a kill, a failed read is ignored. One offline partition of the catalog
+    // must not stop the tiering of all partitions.
     shared
         .metadata
         .read_all()
@@ -303,7 +313,8 @@ fn may_be_rivals(shared: &Shared, broker: NodeId, watched: &Watched) -> bool {
 /// Returns whether another copy of the cluster has written a lease.
 async fn is_rivals(shared: &Shared, broker: NodeId, Watched { lease, advances, .. }: &Watched) -> bool {
     let image = shared.broker.image().clone();
-    // An earlier process of this broker reads no further metadata, and knows no later producer ids.
+    // An earlier process of this broker cannot read further metadata, or know later producer ids than this process did
+    // at its start. A writer that does has a quorum of its own.
     let has_own_quorum = broker == shared.broker.node_id
         && !lease.process.is_zero()
         && (*advances >= ADVANCES_MIN || lease.next_producer_id > shared.ownership.start().1);
@@ -312,7 +323,8 @@ async fn is_rivals(shared: &Shared, broker: NodeId, Watched { lease, advances, .
         authorship => authorship,
     };
     if authorship == Authorship::Diverged {
-        // The evidence fades as offsets grow and brokers restart. After a failure, the next read stores it.
+        // Store the divergence in the metadata, because it becomes harder to detect as offsets grow and brokers
+        // restart. If this fails, the next read tries again.
         let first =
             image.cluster.broker(broker).map_or(lease.offset, |it| lease.offset.min(Offset(it.epoch.0)));
         let _ = shared.set_hidden_config(DIVERGED, Some(first.to_string())).await;

@@ -17,7 +17,7 @@ use crate::broker::tiering::failures::PAUSE;
 use crate::broker::tiering::ownership::Doubt;
 use crate::broker::tiering::shared::Shared;
 
-/// The least time between a check and one that a failed call has asked for.
+/// The shortest pause between a check and the next one, if a failed call to the store triggers that check.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// A broker that writes no backup still reads that of its cluster, once in this many ticks.
 const INSPECTION_TICKS: u32 = 12;
@@ -57,7 +57,7 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, leases: Arc<SharedLea
         }
         storage.trim();
         if !is_confirmed {
-            // An operator's command can confirm it in the meantime.
+            // Keep retrying, because an operator's command can make the store usable at any time.
             sleep(pauses.after_failure()).await;
             continue;
         }
@@ -85,7 +85,8 @@ async fn confirm(
     let mut leases = leases.lock().await;
     leases.read(shared).await;
     let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
-    // After the first time, the backup's writer keeps checking.
+    // Inspect the backup until its history is known. After that, the backup's writer keeps checking it; without a
+    // writer, `inspects` is set periodically.
     if (inspects || !ownership.has_own_history())
         && backup.images.inspect(shared).await.is_err_and(|error| error.is_inconclusive())
         && !has_diverged
@@ -94,7 +95,7 @@ async fn confirm(
         // A backup that cannot be read must not stop tiering.
         ownership.set_history(Ok(()));
     }
-    // A failed renewal leaves the lease as it is, and each step reads it.
+    // A failed renewal is ignored. The old lease stays in place, and every step that relies on it reads it again.
     let _ = leases.renew(shared).await;
     ownership.last_check()
 }
