@@ -89,7 +89,8 @@ impl DirShared {
         // A clean shutdown writes no run id. A run id in such a listing then shows that Ottla's next start, and no
         // other program, has removed the shutdown's marker.
         file.run.take_if(|_| shutdown.is_some());
-        let (disk, mut marked) = (self.context.files.disk(), Vec::new());
+        let disk = self.context.files.disk();
+        let mut marked = Vec::new();
         for log in logs {
             // Read the markers before the entry, so that the entry includes the results of all the changes that they
             // record.
@@ -123,26 +124,33 @@ impl DirShared {
         }
         listing.is_withdrawn = false;
         self.replace_listing(&mut listing, &file.format())?;
-        (listing.is_closed, listing.is_withdrawn) = (shutdown.is_some(), file.run.is_none());
+        listing.is_closed = shutdown.is_some();
+        listing.is_withdrawn = file.run.is_none();
         // A new log is listed once it has its topic id.
         listing.outdated.retain(|it| !file.logs.contains_key(it) && self.logs.lock().contains_key(it));
         self.forget_new_logs(&mut listing)?;
         for (log, count, has_swap) in marked {
-            let (dir, mut state) = (self.path.join(log.partition.to_string()), log.integrity.state.lock());
-            let markers = &mut state.markers;
-            let (listed, later) = markers.all.split_at(count);
-            for change in listed.iter().filter(|change| !later.contains(change)) {
-                remove_if_there(disk, &change.path(&dir))?;
-            }
-            markers.all.drain(..count);
-            markers.complete -= count;
-            drop(state);
+            self.remove_markers(&log, count)?;
             if has_swap {
                 // Make the removal durable. If the marker reappeared after a power failure, an older copy of its
                 // segment would be accepted.
-                let _ = disk.sync_dir(&dir);
+                let _ = disk.sync_dir(&self.path.join(log.partition.to_string()));
             }
         }
+        Ok(())
+    }
+
+    /// Removes a log's oldest `count` markers, whose changes the listing now has. A marker's file stays if a later
+    /// change has the same marker.
+    fn remove_markers(&self, log: &LogStatus, count: usize) -> Result<(), StorageError> {
+        let dir = self.path.join(log.partition.to_string());
+        let markers = &mut log.integrity.state.lock().markers;
+        let (listed, later) = markers.all.split_at(count);
+        for change in listed.iter().filter(|change| !later.contains(change)) {
+            remove_if_there(self.context.files.disk(), &change.path(&dir))?;
+        }
+        markers.all.drain(..count);
+        markers.complete -= count;
         Ok(())
     }
 

@@ -29,21 +29,26 @@ use crate::segment::{Segment, SegmentSizes, Staleness, holder};
 impl Loader {
     /// Decides whether the entry is exact, and corrects the checkpointed offsets with it.
     pub(crate) fn weigh_listing(&mut self, entries: &[DirEntry], changes: &[Change]) {
-        let (options, comparison) = (&mut self.options, &mut self.comparison);
+        let options = &mut self.options;
+        let comparison = &mut self.comparison;
         comparison.changes = changes.to_vec();
         if let Some(listed) = self.listed.as_mut().filter(|_| options.trust.is_exact) {
             // The listing is written before the checkpoints. If they are ahead, it may be an older copy.
             let has_grown =
                 || entries.iter().any(|it| parse_offset_file(&it.name, names::LOG) > Some(listed.synced_end));
-            let is_behind = options.recovery_point > listed.synced_end && (!options.clean || has_grown())
-                || options.log_start > listed.log_start && options.trust.log_start == Checksum::Right;
+            let is_recovery_point_ahead =
+                options.recovery_point > listed.synced_end && (!options.clean || has_grown());
+            let is_log_start_ahead =
+                options.log_start > listed.log_start && options.trust.log_start == Checksum::Right;
+            let is_behind = is_recovery_point_ahead || is_log_start_ahead;
             if options.clean && !is_behind {
                 comparison.changes.retain(|it| !matches!(it, Change::End(_)));
             }
             options.recovery_point = listed.synced_end.min(comparison.truncated_to());
             comparison.is_exact = !is_behind;
             if is_behind {
-                (options.clean, listed.log_start) = (false, Offset::MAX);
+                options.clean = false;
+                listed.log_start = Offset::MAX;
             } else if self.config.tiering.is_none() && listed.log_start < comparison.truncated_to() {
                 options.log_start = options.log_start.max(listed.log_start);
             }
@@ -216,37 +221,45 @@ impl Loader {
         Ok(segment.size_bytes() > 0)
     }
 
-    /// Marks the transaction indexes that are unreadable, or that differ from their listed checksums.
+    /// Marks the transaction indexes that cannot be trusted, so that they are rebuilt. It also restores each segment's
+    /// listed staleness.
     pub(crate) fn check_txn_indexes(&self) -> Result<(), StorageError> {
         for segment in &self.segments {
-            let (index, listed) =
-                (&segment.txn_index, self.listed.as_ref().and_then(|it| it.segment(segment.base_offset)));
+            let index = &segment.txn_index;
+            let listed = self.listed.as_ref().and_then(|it| it.segment(segment.base_offset));
             let listed_digest = listed.map(|it| it.txn_digest).unwrap_or_default();
-            let is_right = match index.load_digest(listed_digest) {
-                Err(error) if is_missing_or_unreadable(&error) => false,
-                begins_so => begins_so.during("read", || index.file().path())?,
+            let lacks_listed_entries = match index.load_digest(listed_digest) {
+                Err(error) if is_missing_or_unreadable(&error) => true,
+                has_them => !has_them.during("read", || index.file().path())?,
             };
-            let has_more = self.options.clean
+            // After a clean shutdown, the index of a segment that has not grown cannot have grown either.
+            let has_extra_entries = self.options.clean
                 && listed.is_some_and(|it| it.size == segment.size_bytes())
                 && index.len() > listed_digest.entries;
-            // A segment that has ended at a gap grows only if an operator restores its file.
-            let has_gap = |it: &ListedLog| {
-                let mut gaps = it.damage.iter().filter(|it| it.is_gap).map(|it| it.offsets.start);
-                gaps.any(|start| {
-                    self.segments[holder(&self.segments, start)].base_offset == segment.base_offset
-                }) || it
-                    .segments
-                    .windows(2)
-                    .any(|pair| (pair[0].base_offset, pair[0].size) == (segment.base_offset, 0))
-            };
-            let is_restored = listed.is_some_and(|it| it.size < segment.size_bytes())
-                && self.listed.as_ref().is_some_and(has_gap);
-            if !is_right || has_more || is_restored || listed.is_some_and(|it| it.is_txn_index_damaged) {
+            // A segment that ended at a gap grows only if an operator restores its file. The index then lacks the
+            // transactions of the restored batches.
+            let is_segment_restored =
+                listed.is_some_and(|it| it.size < segment.size_bytes()) && self.is_listed_with_gap(segment);
+            let is_listed_as_damaged = listed.is_some_and(|it| it.is_txn_index_damaged);
+            if lacks_listed_entries || has_extra_entries || is_segment_restored || is_listed_as_damaged {
                 index.mark_damaged();
             }
-            listed.iter().for_each(|listed| segment.set_staleness(listed.staleness));
+            if let Some(listed) = listed {
+                segment.set_staleness(listed.staleness);
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether the listing shows a gap in `segment`: as a damaged range, or because the segment was empty
+    /// although another followed it.
+    fn is_listed_with_gap(&self, segment: &Segment) -> bool {
+        let Some(listed) = &self.listed else { return false };
+        let is_in_segment =
+            |offset| self.segments[holder(&self.segments, offset)].base_offset == segment.base_offset;
+        let has_listed_gap = listed.damage.iter().any(|it| it.is_gap && is_in_segment(it.offsets.start));
+        let mut closed = listed.segments.iter().rev().skip(1);
+        has_listed_gap || closed.any(|it| it.base_offset == segment.base_offset && it.size == 0)
     }
 }
 
