@@ -183,7 +183,8 @@ impl Reconciler {
         settings: &TopicSettings,
         (fate, has_future): (Fate, bool),
     ) {
-        let (node_id, is_only) = (self.broker.node_id, known.replicas.len() == 1);
+        let node_id = self.broker.node_id;
+        let is_only = known.replicas.len() == 1;
         // The controller itself removes a replica from the ELR if its directory has gone.
         let has_dir = self.log_dirs.online().any(|dir| dir.is_assigned(known.directory(node_id)));
         lost.eligible += usize::from(has_dir && known.is_eligible(node_id) && !is_only);
@@ -199,7 +200,8 @@ impl Reconciler {
             lost.futures.insert(name, if is_only { reached } else { Offset::ZERO });
             return;
         }
-        let (substitutes, is_listed) = (&mut lost.by_dir[at], matches!(fate, Fate::Listed(..)));
+        let substitutes = &mut lost.by_dir[at];
+        let is_listed = matches!(fate, Fate::Listed(..));
         // An election needs to know how far the log has reached, and a tier does not show that.
         if is_listed && (is_only || !known.has_leader()) && (is_tiered || !has_complete_source) {
             substitutes.listed.push((name.clone(), topic_id));
@@ -208,7 +210,13 @@ impl Reconciler {
         let is_end_known = is_listed
             && !is_end_doubted
             && self.log_dirs.opened()[at].dir.clean_marker().is_ok_and(|it| it.is_some());
-        if is_only && (!is_tiered || is_end_known) && !has_complete_source {
+        // An only replica continues after a lost range, unless its tier must first show how far the log had reached.
+        let continues_after_loss = is_only && (!is_tiered || is_end_known) && !has_complete_source;
+        let may_have_had_unique_records = is_decisive(known, node_id)
+            && !has_complete_source
+            && !is_end_known
+            && !matches!(fate, Fate::Unassigned(_));
+        if continues_after_loss {
             if !is_listed {
                 // If the listing is not exact, the load does not trust the new entry, so the log also needs a
                 // replacement marker.
@@ -218,11 +226,7 @@ impl Reconciler {
                 // A power failure would explain the loss of unsynced records, but not that of a listed directory.
                 substitutes.replacements.push((name, topic_id));
             }
-        } else if is_decisive(known, node_id)
-            && !has_complete_source
-            && !is_end_known
-            && !matches!(fate, Fate::Unassigned(_))
-        {
+        } else if may_have_had_unique_records {
             warn!(partition = %name,
                 "the log is missing, and may have had records that no other replica has. If you have the old \
                  directory, stop the broker and restore it");

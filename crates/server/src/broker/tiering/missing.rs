@@ -32,6 +32,7 @@ struct State {
     attempted_at: Option<Instant>,
     /// The number of requests for a listing.
     requests: u64,
+    /// The number of requests for which a listing has been attempted.
     served_requests: u64,
     /// Whether the last attempt has failed. A listing that the store denies does not count as a failure.
     has_failed: bool,

@@ -93,11 +93,12 @@ impl PartitionHandle {
         self.min_insync_replicas.load(Ordering::Relaxed)
     }
 
-    /// Returns whether replication to out-of-sync replicas is throttled on `side`.
+    /// Sets whether replication to out-of-sync replicas is throttled, on the leader's and on the follower's side.
     pub fn set_throttled(&self, sides: [bool; 2]) {
         self.throttled.iter().zip(sides).for_each(|(flag, value)| flag.store(value, Ordering::Relaxed));
     }
 
+    /// Returns whether replication to out-of-sync replicas is throttled on `side`.
     pub fn is_throttled(&self, side: Side) -> bool {
         self.throttled[side as usize].load(Ordering::Relaxed)
     }

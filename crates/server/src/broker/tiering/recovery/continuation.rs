@@ -21,6 +21,7 @@ pub struct Continuation {
     pub untiered: Offset,
     /// The log as it will be after the continuation.
     pub log: LocalLog,
+    /// The segments of that log that the store has and the catalog lacks.
     pub unlisted: Vec<Arc<RemoteSegment>>,
     /// Why the last segment cannot be read. The log then forgets its producers, which needs an operator's consent.
     pub damage: Option<Arc<str>>,

@@ -32,6 +32,7 @@ pub struct Findings {
     pub snapshot: Snapshot,
     /// The catalog's segment on which the comparison with the catalog is based.
     pub listed: Option<Arc<RemoteSegment>>,
+    /// The newest segment that only the store has, and the result of comparing the last batch that the log shares.
     pub unlisted: Option<(Arc<RemoteSegment>, LastBatch)>,
     /// Whether the store was listed, and lacks a segment that the catalog had before that listing began.
     pub lacks_segments: bool,

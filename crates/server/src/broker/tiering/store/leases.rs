@@ -60,6 +60,15 @@ impl Watched {
     fn has_expired(&self) -> bool {
         self.silence >= Timer::HeartbeatSilence.or(Duration::MAX).min(self.lease.beat.silence_max())
     }
+
+    /// Returns the state of the rival that has written this lease.
+    fn as_rival(&self) -> Rival {
+        match (self.was_renewed, self.has_expired()) {
+            (true, _) => Rival::Running,
+            (false, true) => Rival::Stopped,
+            (false, false) => Rival::Silent,
+        }
+    }
 }
 
 impl Leases {
@@ -69,8 +78,11 @@ impl Leases {
         shared.ownership.set_leases(findings);
     }
 
+    /// Reads this broker's lease and those of the others, and finds out whether this process holds its lease and
+    /// whether a rival uses the store.
     async fn read_all(&mut self, shared: &Shared) -> Result<LeaseFindings, Doubt> {
-        let (own, process) = (shared.broker.node_id, shared.ownership.process());
+        let own = shared.broker.node_id;
+        let process = shared.ownership.process();
         let mut findings = LeaseFindings { tenure: Tenure::Free, rival: Rival::None, elsewhere: None };
         let mut others: BTreeSet<_> = shared.broker.image().cluster.brokers().map(|it| it.id).collect();
         if !shared.ownership.is_confirmed() {
@@ -78,7 +90,8 @@ impl Leases {
             others.extend(list(shared).await?);
         }
         others.remove(&own);
-        (self.rivals, self.awaited) = Default::default();
+        self.rivals.clear();
+        self.awaited.clear();
         let mut is_outdated = false;
         for broker in [own].into_iter().chain(others) {
             let expected = expected(&shared.broker.image(), broker);
@@ -88,10 +101,7 @@ impl Leases {
             self.settled.remove(&broker);
             let lease = shared.ownership.read_lease(broker).await?;
             if let Some(lease) = lease.filter(|it| it.process == process) {
-                let id = Receipts::lease_id(process);
-                let is_recorded =
-                    shared.broker.image().configs.receipts(own).last_lease().is_some_and(|it| it.1 == id);
-                if is_recorded && lease.receipt.is_some_and(|it| it.1 == id) {
+                if is_recorded(shared, &lease) {
                     findings.tenure = Tenure::Held;
                 }
                 continue;
@@ -108,11 +118,7 @@ impl Leases {
             }
             match watched {
                 Some(it) if is_rivals(shared, broker, &it).await => {
-                    findings.rival = findings.rival.max(match (it.was_renewed, it.has_expired()) {
-                        (true, _) => Rival::Running,
-                        (false, true) => Rival::Stopped,
-                        (false, false) => Rival::Silent,
-                    });
+                    findings.rival = findings.rival.max(it.as_rival());
                     self.rivals.push(broker);
                 }
                 Some(it) if findings.tenure != Tenure::Held && may_be_rivals(shared, broker, &it) => {
@@ -247,6 +253,13 @@ impl Leases {
         self.read(shared).await;
         Ok(())
     }
+}
+
+/// Returns whether both the metadata and this process's own `lease` have the receipt of this process.
+fn is_recorded(shared: &Shared, lease: &Lease) -> bool {
+    let id = Receipts::lease_id(shared.ownership.process());
+    let recorded = shared.broker.image().configs.receipts(shared.broker.node_id).last_lease();
+    recorded.is_some_and(|it| it.1 == id) && lease.receipt.is_some_and(|it| it.1 == id)
 }
 
 /// Returns the brokers that have a lease in the store. The result is empty if the store denies the listing.
