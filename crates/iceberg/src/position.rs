@@ -1,4 +1,5 @@
-//! Finds where the rows of a table end, if that is not at its offsets.
+//! Finds the Kafka offsets at which a table's rows really end. They can differ from the offsets in the table property
+//! `ottla.offsets`, for example after another tool has rolled the table back.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,7 +27,7 @@ type Found = BTreeMap<i32, Rows>;
 /// The rows of one partition in a range of offsets.
 #[derive(Clone, Copy, Default)]
 struct Rows {
-    /// The offset after the last one.
+    /// The offset after the last row.
     next: i64,
     count: i128,
     /// The sum of the rows' offsets. With the count alone, a duplicate could hide a gap.
@@ -127,9 +128,11 @@ pub async fn is_ahead(
     }
 }
 
-/// Records in the table's properties that its rows do not end at its offsets, or removes that record if they do again.
-/// The record is needed because the snapshots that prove the difference may expire. Returns whether there is a
-/// difference.
+/// Checks whether the table's rows end at the offsets in its property `ottla.offsets`, and returns `true` if they are
+/// known to end elsewhere.
+///
+/// A mismatch is recorded in the table's properties, because the snapshots that prove it may expire. The record is
+/// removed once the rows and the offsets agree again.
 pub async fn record(catalog: &Catalog, name: &str) -> Result<bool> {
     let Some(version) = catalog.load(name).await? else { return Ok(false) };
     let history = history(&catalog.files, &version.metadata).await?;
@@ -266,8 +269,8 @@ fn ranges_past(offsets: &Offsets, ends: &ByPartition) -> BTreeMap<i32, Range<i64
     ranges.filter(|it| !it.1.is_empty()).collect()
 }
 
-/// Returns the rows in each of the `ranges` that has any. It reads only the files that have been written after a
-/// sequence number.
+/// Returns a summary of each partition's rows within its offset range in `ranges`, and omits partitions without such
+/// rows. Reads only the data files whose Iceberg sequence number is greater than `after`, so -1 excludes none.
 async fn find_rows(
     files: &Files,
     table: &TableMetadata,
@@ -295,7 +298,8 @@ async fn find_rows(
     Ok(found)
 }
 
-/// Returns the rows of a Parquet file in each of the `ranges`.
+/// Returns a summary of the rows that one Parquet file has in each partition's offset range. `ids` are the field ids of
+/// the partition column and the offset column.
 fn count_rows(file: Bytes, ids: [i32; 2], ranges: &BTreeMap<i32, Range<i64>>) -> Result<Found, ParquetError> {
     let mut found = Found::new();
     DataFile::open(file)?.for_each_position(ids, |partition, offset, _| {

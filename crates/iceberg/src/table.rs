@@ -271,7 +271,10 @@ impl Table {
         Error::Changed(cause.into())
     }
 
-    /// Checks the pending rows against the table as it is now.
+    /// Reloads the table's metadata from the catalog, and makes it the base of the next commit.
+    ///
+    /// Fails with `Error::Changed` if the pending rows had to be discarded, because another writer has committed or the
+    /// layout has changed incompatibly. The caller must then read the uncommitted records again.
     pub async fn reload(&mut self) -> Result<()> {
         self.reloaded = Instant::now();
         let version = self.catalog.reload(&self.name).await?;

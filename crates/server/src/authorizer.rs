@@ -31,7 +31,8 @@ pub struct Authorizer {
     policy: Policy,
     /// Limits the denials that the audit log records.
     pub denials: DenialBudget,
-    /// Limits the warnings about denied requests that only nodes send, by principal. Such a node retries at once.
+    /// Rate-limits, per principal, the warning that a request which only brokers and controllers send was denied. A
+    /// denied node retries at once, so it would otherwise flood the log.
     pub denied_nodes: LogLimit<String>,
 }
 

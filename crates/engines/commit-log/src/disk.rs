@@ -156,7 +156,8 @@ pub trait DiskFile: Send + Sync + Debug {
         self.set_len(len)
     }
 
-    /// Returns whether `path` still leads to this file.
+    /// Checks whether `path` still refers to this open file, or the file has been moved, deleted or replaced. The
+    /// default implementation does not check, and always returns `Naming::Unchanged`.
     fn naming(&self, _path: &Path) -> io::Result<Naming> {
         Ok(Naming::Unchanged)
     }

@@ -53,9 +53,10 @@ pub struct JournalConfig {
     pub queued_bytes_max: usize,
     /// The age at which a file is retired although it has room.
     pub file_ms_max: i64,
-    /// The time without a commit after which the files and the mark are removed.
+    /// The time without a commit after which the journal files are deleted, and the journal mark is removed from
+    /// `meta.properties`. That mark keeps Apache Kafka from opening the log directory.
     pub idle_ms: i64,
-    /// The threads that sync the segments of a file before it is retired.
+    /// The maximum number of threads that sync log segments before the journal file with their entries is retired.
     pub sync_threads_max: usize,
 }
 

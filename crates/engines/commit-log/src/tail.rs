@@ -66,11 +66,12 @@ pub(crate) struct Tail {
     pub segment: Arc<Segment>,
     /// At most [`BATCHES_MAX`], in offset order.
     pub batches: VecDeque<TailBatch>,
-    /// Its capacity is charged to the budget.
+    /// The ring buffer with the bytes of the latest batches. Its capacity is charged to `budget`.
     ring: Ring,
     /// The position from which the ring would have all bytes if it were large enough.
     kept_from: u64,
-    /// The capacity with which the ring would have served every read, up to [`BYTES_MAX`].
+    /// The capacity to which `ring` grows at the next append, if the budget allows. A read that misses the ring raises
+    /// this value to a capacity that would have served the read, up to [`BYTES_MAX`].
     wanted_bytes: usize,
     /// The offset and the position after the last written batch.
     pub end_offset: Offset,

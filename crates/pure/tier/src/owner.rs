@@ -1,4 +1,5 @@
-//! Whose store it is. `docs/adr/0035-the-tier-stops-when-in-doubt.md` has the table.
+//! Decides whether this cluster owns the object store. `docs/adr/0035-the-tier-stops-when-in-doubt.md` has the decision
+//! table.
 
 /// The outcome of a check that may not have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub enum Tenure {
     Held,
 }
 
-/// What the leases show of another copy of the cluster.
+/// The state of another copy of this cluster that uses the same store, as the brokers' leases show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rival {
     None,
@@ -33,10 +34,11 @@ pub enum Rival {
     Running,
 }
 
-/// What a broker knows of its store.
+/// The results of the checks from which a broker decides whether its cluster owns the object store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// Whether the store has the cluster's marker, without a successor.
+    /// Whether the store has this cluster's marker, and no other cluster has taken the store over. A cluster that takes
+    /// over names itself in the marker as the successor.
     pub marker: Check,
     /// Whether no other copy of the cluster has written the backup.
     pub backup: Check,

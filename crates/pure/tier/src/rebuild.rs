@@ -12,10 +12,11 @@ use crate::tier::{LocalLog, Tier, complete_epochs};
 /// The segments in the store that belong to a log, and that its catalog does not list as finished.
 #[derive(Debug)]
 pub struct RebuildPlan {
-    /// Those that end after the log start offset, ascending. The others stay unlisted, or a leader would delete them.
+    /// The segments to add to the catalog, in ascending order: those that end after the log start offset. Earlier
+    /// segments stay out of the catalog, because a leader would delete them.
     pub added: Vec<Arc<RemoteSegment>>,
-    /// The lowest log start offset that leaves no hole before the current one. The records in between may have been
-    /// deleted on purpose.
+    /// The lowest value to which an operator can lower the log start offset without exposing a hole. The plan does not
+    /// lower it, because the records below the current log start offset may have been deleted on purpose.
     pub lowest_start: Offset,
     /// The log with the leader epochs that the segments add, and its tier.
     pub log: LocalLog,
@@ -26,7 +27,7 @@ impl RebuildPlan {
     /// Plans for the leader of `log`. `stored` are the segments whose objects are complete.
     pub fn new(catalog: &[CatalogEntry], stored: &[Arc<RemoteSegment>], log: &LocalLog) -> Self {
         let states: BTreeMap<_, _> = catalog.iter().map(|it| (it.segment.id, it.state)).collect();
-        // An unfinished copy of local records is its leader's to finish or to delete.
+        // Skip an unfinished copy of records that are still on disk. The leader finishes or deletes that copy.
         let is_unlisted = |it: &&Arc<RemoteSegment>| match states.get(&it.id) {
             None => true,
             Some(state) => {

@@ -68,13 +68,13 @@ pub struct Mirrors {
 
 #[derive(Default)]
 struct State {
-    /// By topic id and index, also those of stopped topics.
+    /// The mirror partitions that this broker leads, by topic id and partition index. Includes those of stopped topics.
     led: BTreeMap<(Uuid, i32), Arc<LedPartition>>,
     /// The mirrors that have tasks, by name.
     routers: BTreeMap<Arc<str>, Router>,
     /// The queue of the recorder, which starts with the first mirror partition.
     recorder: Option<UnboundedSender<Unrecorded>>,
-    /// Whether a router may have lost its last partition.
+    /// Whether a partition has been removed from `led` since the last metadata image, so that its router may be unused.
     has_released: bool,
     is_stopped: bool,
 }
@@ -195,6 +195,8 @@ impl LeadershipListener for Mirrors {
         }
     }
 
+    /// Stops the router task of each mirror that no longer has a partition here that needs the source cluster. If a
+    /// broker config has changed, also updates the throttle and restarts the routers whose settings have changed.
     fn on_image(&self, update: &ImageUpdate<'_>) {
         let State { led, routers, has_released, .. } = &mut *self.state.lock();
         let needing =

@@ -97,7 +97,8 @@ pub fn overridden(layers: &Layers, target: BrokerTarget, node: NodeId) -> Vec<St
         let differs = |own: &&String| {
             layers.static_broker.get(own.as_str()).is_some_and(|it| *own != name || parse(it) != parse(value))
         };
-        // A config with a listener's prefix leaves the one without it in effect for the other listeners.
+        // A dynamic config with a listener prefix is compared only with the static config of the same name. Its synonym
+        // without the prefix is not reported, because that still applies to the other listeners.
         let names =
             if split_listener_prefix(name).0.is_some() { vec![name.into()] } else { broker_synonyms(name) };
         let own = names.iter().find(differs).filter(|_| parse(value).is_some())?;

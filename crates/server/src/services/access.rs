@@ -37,7 +37,7 @@ pub enum ListenerChoice {
     },
 }
 
-/// A service's way to the cluster.
+/// The configs with which a service connects to one Kafka listener.
 #[derive(Clone)]
 pub struct ClientAccess {
     /// The client configs: `bootstrap.servers`, `security.protocol` and the trust store. A login is up to the service.
@@ -59,16 +59,18 @@ pub struct ClientAccess {
 /// The listeners at which the callers of a service log in.
 #[derive(Default)]
 pub struct Logins {
-    /// Each mechanism with its listener. Tokens have one for each identity provider.
+    /// Each SASL mechanism, with the listener at which its users log in. OAUTHBEARER may appear several times, because
+    /// each identity provider may have its own listener.
     pub listeners: Vec<(String, ClientAccess)>,
-    /// Why the tokens of a provider have none.
+    /// The reason why no listener could be chosen for the OAuth tokens of an identity provider.
     pub refusal: Option<String>,
-    /// Whether a listener with SASL is not open, so that its logins are unknown.
+    /// Whether a SASL listener is not open. `listeners` may then lack the mechanisms of that listener.
     pub is_incomplete: bool,
 }
 
 impl Logins {
-    /// Chooses among the open listeners. `tokens` has the rules of all that take tokens.
+    /// Chooses an open listener for each SASL mechanism. `tokens` has the validation rules of each listener that
+    /// accepts OAuth tokens.
     pub fn new(
         config: &ServerConfig,
         bound: &[(String, SocketAddr)],
@@ -115,7 +117,7 @@ impl Logins {
         logins
     }
 
-    /// Adds the listeners for tokens, so that each token has one of them or none.
+    /// Adds the OAUTHBEARER listeners, so that each token can log in at no more than one of them.
     fn add_tokens(&mut self, usable: &[ClientAccess], first: Option<&str>, tokens: &[(String, TokenRules)]) {
         let rules_of = |it: &ClientAccess| tokens.iter().find(|(name, _)| *name == it.endpoint.listener);
         // Unsigned tokens would open a service that has asked for passwords to everyone.

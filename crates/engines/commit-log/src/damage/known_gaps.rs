@@ -5,17 +5,19 @@ use std::ops::Range;
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_record::{BatchBuilder, BatchHeader};
 
-/// The number of confirmed ranges from which further copied gaps count as compaction.
+/// Once `confirmed` has this many ranges, a further gap in copied batches raises `compacted_end` instead of adding a
+/// range.
 const COPIED_GAPS_MAX: usize = 64;
 
-/// The gaps of one log that need no repair.
+/// The missing offsets of one log that need no repair, because compaction removed them or no replica has them.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct KnownGaps {
-    /// Any offset below it may have been compacted, here or on the replica from which the log was copied.
+    /// Compaction may have removed any record below this offset, either on this replica or on the replica from which
+    /// the log was copied.
     pub compacted_end: Offset,
     /// Offsets that no replica has. Ascending and disjoint.
     pub confirmed: Vec<Range<Offset>>,
-    /// Below it, the leader epochs of the batches are out of order, so that the log cannot record them.
+    /// Below this offset, the leader epochs of the batches are out of order, so the log cannot record those epochs.
     pub unordered_epochs_end: Offset,
 }
 
@@ -50,7 +52,8 @@ impl KnownGaps {
         self.compacted_end = self.compacted_end.max(offset);
     }
 
-    /// Records what a batch of another log lacks, and the gap between `log_end` and it.
+    /// Records the offsets that are missing within a batch copied from another log, and those between `log_end` and
+    /// that batch.
     pub(crate) fn add_copied(&mut self, log_end: Offset, header: &BatchHeader, is_compacted_topic: bool) {
         if header.base_offset > log_end && (is_compacted_topic || self.confirmed.len() >= COPIED_GAPS_MAX) {
             self.raise_compacted_end(header.base_offset);

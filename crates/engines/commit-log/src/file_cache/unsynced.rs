@@ -14,7 +14,8 @@ use crate::disk::DiskFile;
 
 /// The number of concurrent syncs. A file system combines them into one journal commit.
 const SYNC_THREADS_MAX: usize = 16;
-/// The most files that one write waits for.
+/// A write that takes the set over its limit blocks while the oldest files are synced. This constant caps how many
+/// files that write syncs, in addition to the one that makes room for its own file.
 const SYNCS_PER_WRITE_MAX: usize = 128;
 
 /// A set of open files. A file leaves it when it is synced or closed.
@@ -25,7 +26,7 @@ pub(super) struct UnsyncedFiles {
     has_warned: AtomicBool,
 }
 
-/// Returns the number of descriptors that the set may use beyond its own.
+/// A callback that returns how many spare file descriptors the set may use beyond `unsynced_files_max`.
 struct Lender(Box<dyn Fn() -> usize + Send + Sync>);
 
 impl fmt::Debug for Lender {
@@ -67,7 +68,8 @@ impl UnsyncedFiles {
                  raise the limit of open files (ulimit -n) to four descriptors for each partition that is written to"
             );
         }
-        // The limit may have fallen far. The following writes then share the work.
+        // The set may be far over the limit if the limit has dropped. Each write syncs a bounded number of files, so
+        // that the following writes share the work.
         config.blocking(|| self.sync_down_to(count - 1 - (limit / 2).min(SYNCS_PER_WRITE_MAX)));
     }
 

@@ -154,7 +154,8 @@ impl Log {
         })
     }
 
-    /// Deletes the first `count` segments, as far as they need not wait for their copy.
+    /// Deletes up to `count` of the oldest segments, and returns how many it deleted. A tiered log keeps the segments
+    /// that have not been copied to the tier yet.
     fn delete_expired(
         &mut self,
         count: usize,
@@ -170,7 +171,8 @@ impl Log {
             self.roll_unless_full(now)?;
         }
         let tiered = self.segments[1..].partition_point(|next| next.base_offset <= self.tiered_offset);
-        // On a full disk, a snapshot may exist for an earlier segment although none can be written.
+        // The first remaining segment needs a durable producer snapshot at its base offset. If a full disk or damage
+        // prevents writing one, try deleting fewer segments: an earlier segment may already have its snapshot.
         for count in (1..=count.min(tiered)).rev() {
             match self.keep_snapshot(self.segments[count].base_offset, now) {
                 Err(error) if error.is_full() || matches!(error, StorageError::Damaged { .. }) => {}

@@ -132,7 +132,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Writes {
     All,
-    /// Those that neither leave a hole nor change a byte other than zero.
+    /// Only the entries that leave no hole in the segment file and overwrite no non-zero byte with another value.
     Continuing,
 }
 
@@ -140,11 +140,12 @@ enum Writes {
 #[derive(Default)]
 struct Survey {
     free: Vec<PathBuf>,
-    /// Oldest first.
+    /// The journal files that are in use, oldest first.
     used: Vec<SurveyedFile>,
-    /// The directory name and the topic id of each log number that has no `void`.
+    /// The partition directory name and the topic id for each log number, which identifies a log in journal entries.
+    /// Omits the numbers that a `void` entry has cancelled, because their entries must not be replayed.
     logs: BTreeMap<u64, (String, Uuid)>,
-    /// For each log number, its last commit and the offset after its batches there.
+    /// For each log number, the number of the last commit with its batches, and the offset after those batches.
     ends: BTreeMap<u64, (u64, Offset)>,
     lost: Option<Lost>,
     /// The first damage that is worse than one lost commit.
@@ -167,7 +168,8 @@ struct SurveyedFile {
 }
 
 impl Survey {
-    /// `count` is the number of files that the mark names.
+    /// Reads and checks the journal files at `paths`. `count` is the number of files according to the journal mark in
+    /// `meta.properties`.
     fn of(
         disk: &dyn Disk,
         dir: &Path,

@@ -163,7 +163,11 @@ impl Partition {
         Ok(self.follower_log())
     }
 
-    /// Truncates the records that the leader does not have.
+    /// Aligns the follower's log with the leader's, and returns the new end position of the log.
+    ///
+    /// If the logs diverge or the leader's log is shorter, this truncates the log, after keeping aside any records that
+    /// may be the last copy of committed ones. If the log ends before the leader's log start offset, or the follower
+    /// skips tiered records, the log restarts empty at the later offset.
     pub fn correct(
         &mut self,
         epoch: LeaderEpoch,
@@ -185,7 +189,8 @@ impl Partition {
                     self.before_compaction(truncation_offset(leader, local, self.log.log_end_offset()));
                 self.set_aside_from(offset.max(log_start), now)?;
                 if offset <= log_start && log_start > Offset::ZERO {
-                    // The log start offset may be inside a batch, which could not be appended to the remaining log.
+                    // Restart with an empty log. The leader's log start offset may be inside a batch, and that batch
+                    // could not be appended to the remaining log.
                     self.log.truncate_fully_and_start_at(log_start, now)?;
                 } else {
                     self.truncate(offset, now)?;
@@ -201,7 +206,8 @@ impl Partition {
                 info!(%partition, %offset, "log ends before the leader's log start offset: truncating fully");
                 self.log.truncate_fully_and_start_at(offset, now)?;
             }
-            // Until this broker knows that the topic is tiered, its log could not keep the leader's log start offset.
+            // Skip the tiered records only once this broker knows that the topic is tiered. An untiered log starts at
+            // its first segment, so it could not keep the leader's lower log start offset.
             Correction::Tiered(start) if self.log.is_tiered() && start.offset > self.log.log_end_offset() => {
                 info!(partition = %self.handle.name, offset = %start.offset, "starting the replica after the tiered records");
                 self.log.restart_after_tier(&start, now)?;
@@ -212,9 +218,11 @@ impl Partition {
         Ok(self.follower_log())
     }
 
-    /// Returns where to truncate a log that differs from the leader's from `offset` on. If the cleaner has passed that,
-    /// it may have removed earlier values in favour of the lost ones, so the whole log is fetched again. A replica that
-    /// may be elected keeps its log.
+    /// Returns the offset at which to truncate a log that diverges from the leader's at `offset`.
+    ///
+    /// If the cleaner has compacted past `offset`, it may have removed a key's earlier values in favour of records that
+    /// are now truncated. The result is then at most the log start offset, so that the whole log is fetched again. A
+    /// replica that may be elected leader is exempt, and truncates only at `offset`.
     fn before_compaction(&self, offset: Offset) -> Offset {
         let is_affected = offset < self.log.cleaner_offset().min(self.log.log_end_offset());
         if is_affected && !self.is_in_sync() && !self.is_eligible {

@@ -76,7 +76,8 @@ pub struct FollowedSlot(pub u32);
 /// A partition, and the result of its task.
 pub type TaskResult = (FollowedSlot, Result<FollowerLog, FollowError>);
 
-/// The results of a fetcher's tasks. One ticket serves all its fetches.
+/// The mailbox in which shards leave the results of a fetcher's tasks. A fetcher reuses one `FollowerTicket` for all
+/// its fetches.
 #[derive(Default)]
 pub struct FollowerTicket {
     /// The results, and how many of them the fetcher is waiting for.
@@ -140,7 +141,8 @@ pub struct QueuedTask {
     pub ticket: Arc<FollowerTicket>,
 }
 
-/// The result of an append that is held back until the journal's commit. The fetcher receives it when it is dropped.
+/// The result of an append that is held back until the journal's commit. Dropping this value delivers the result to the
+/// fetcher.
 pub struct HeldResult {
     pub epoch: LeaderEpoch,
     pub followed: FollowedSlot,

@@ -80,10 +80,11 @@ async fn takes_small_object(shared: &Shared) -> bool {
     upload(shared, object, settings.upload_timeout(settings.interval).min(PROBE_TIMEOUT_MAX)).await
 }
 
-/// Runs a trial, and returns whether all its uploads have succeeded in time.
+/// Tests whether the store keeps up with the producers, by uploading objects of zeros for `steps` times the duration of
+/// `step`. Returns whether all uploads have succeeded in time.
 ///
-/// Each interval uploads as many zeros as were appended in it. A trial may fall between two bursts of the producers,
-/// so that is at least the mean since the previous trial.
+/// Each interval uploads as many bytes as the producers appended during it, but at least the mean per interval since
+/// the previous trial. Without that minimum, a trial between two bursts would pass without any load.
 async fn keeps_up(shared: &Shared, load: &mut Load<'_>, steps: u32) -> bool {
     let settings = shared.settings();
     let interval = settings.interval.clamp(Duration::from_millis(10), step(&settings));

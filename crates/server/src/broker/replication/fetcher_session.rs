@@ -26,11 +26,12 @@ pub struct Followed {
     in_session: bool,
     /// The leader epoch and fetch offset that were last sent to the leader.
     pub asked: (LeaderEpoch, Offset),
-    /// The sequence number of the request that sent them.
+    /// The sequence number of the request that sent the values in `asked`.
     requested_in: u64,
-    /// The log start offset for the leader, which completes a deletion with it. It is reported once it is durable.
+    /// The follower's durable log start offset, which its fetch requests report. The leader completes a DeleteRecords
+    /// request based on this offset, so a new value is reported only once it is durable.
     stored_log_start: Offset,
-    /// The one that is being stored.
+    /// The follower's newest log start offset, which may not be durable yet.
     latest_log_start: Offset,
 }
 

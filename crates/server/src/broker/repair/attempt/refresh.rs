@@ -103,7 +103,8 @@ impl Attempt<'_> {
         repair: &mut Repair,
         source: Source,
     ) -> Result<Result<(), Failure>, StorageError> {
-        // A log start offset that has moved during a copy blocks only that one.
+        // Skip the copy if the source still lacks the offset at which the last copy from it failed. A failure that was
+        // caused only by the log start offset advancing during that copy does not rule the source out.
         let is_blocked = self.blocked_copy(source).await.is_some_and(|it| !it.incomplete.is_empty());
         if !is_blocked {
             let end = run_long_here(|| close_segments_below(self.handle, Offset::MAX))?;

@@ -169,7 +169,11 @@ impl Leases {
         *it
     }
 
-    /// Takes or renews this broker's lease, if the last read allows that.
+    /// Takes or renews this broker's lease in the object store. Does nothing unless the latest ownership checks allow
+    /// this broker to write the lease.
+    ///
+    /// A renewal is one write. To take a vacant lease, this process also records a receipt in the cluster metadata,
+    /// which names this process as the lease's writer.
     pub async fn renew(&mut self, shared: &Shared) -> Result<(), Doubt> {
         let owner = shared.ownership.owner();
         if !owner.writes_lease() {
@@ -184,6 +188,8 @@ impl Leases {
         if owner != Owner::Vacant {
             return written;
         }
+        // Write the lease before the receipt, because other brokers take a lease that is older than its receipt for a
+        // sign of another store. Then write it again, because it counts as held only once it includes the receipt.
         let taken = async {
             written?;
             let receipt = Receipts::lease_id(shared.ownership.process());
@@ -191,6 +197,7 @@ impl Leases {
             write(shared, beat).await
         };
         taken.await.inspect_err(|doubt| shared.ownership.set_leases(Err(doubt.clone())))?;
+        // Read all leases afresh, to detect another copy of the cluster that has started at the same time.
         (self.settled, self.watched) = Default::default();
         self.read(shared).await;
         Ok(())
