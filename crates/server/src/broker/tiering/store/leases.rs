@@ -180,23 +180,11 @@ impl Leases {
             return Ok(());
         }
         self.sequence += 1;
-        let (beat, offset) = (
-            Heartbeat { sequence: self.sequence, next_in: shared.store_tick() },
-            shared.broker.image().provenance.offset,
-        );
-        let written = write(shared, beat).await;
+        let beat = Heartbeat { sequence: self.sequence, next_in: shared.store_tick() };
         if owner != Owner::Vacant {
-            return written;
+            return write(shared, beat).await;
         }
-        // Write the lease before the receipt, because other brokers take a lease that is older than its receipt for a
-        // sign of another store. Then write it again, because it counts as held only once it includes the receipt.
-        let taken = async {
-            written?;
-            let receipt = Receipts::lease_id(shared.ownership.process());
-            shared.record_receipt(receipt, offset).await.map_err(Doubt::unknown)?;
-            write(shared, beat).await
-        };
-        taken.await.inspect_err(|doubt| shared.ownership.set_leases(Err(doubt.clone())))?;
+        take(shared, beat).await.inspect_err(|doubt| shared.ownership.set_leases(Err(doubt.clone())))?;
         // Read all leases afresh, to detect another copy of the cluster that has started at the same time.
         (self.settled, self.watched) = Default::default();
         self.read(shared).await;
@@ -260,6 +248,18 @@ impl Leases {
         self.read(shared).await;
         Ok(())
     }
+}
+
+/// Takes this broker's vacant lease.
+///
+/// The lease is written before the receipt, because other brokers take a lease that is older than its receipt for a
+/// sign of another store. It is then written again, because it counts as held only once it includes the receipt.
+async fn take(shared: &Shared, beat: Heartbeat) -> Result<(), Doubt> {
+    let offset = shared.broker.image().provenance.offset;
+    write(shared, beat).await?;
+    let receipt = Receipts::lease_id(shared.ownership.process());
+    shared.record_receipt(receipt, offset).await.map_err(Doubt::unknown)?;
+    write(shared, beat).await
 }
 
 /// Returns whether both the metadata and this process's own `lease` have the receipt of this process.
