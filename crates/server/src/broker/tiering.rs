@@ -6,8 +6,8 @@
 //! of this.
 //!
 //! Every step is safe to repeat, and safe while a former leader that has not noticed its replacement still runs. Three
-//! steps cannot be undone, and each verifies its reason: [`log_start`], [`release`] and [`deletion`]. The last two also
-//! need the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
+//! steps cannot be undone, and each verifies its reason: [`log_start`], `replica::release` and [`deletion`]. The last
+//! two also need the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
 
 mod backup;
 mod deletion;

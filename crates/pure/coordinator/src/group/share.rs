@@ -4,7 +4,8 @@
 //! share coordinator. The group only records which share-partitions exist there, and assigns a partition once its state
 //! is initialized.
 //!
-//! The caller performs each [`StateChange`] in the share coordinator and reports the outcome. Invariants:
+//! The caller performs each [`StateChange`](super::StateChange) in the share coordinator and reports the outcome.
+//! Invariants:
 //! * A topic is recorded as initializing or deleting before its state changes, so no state exists without a record.
 //! * A topic has at most one change in progress, for up to `group.share.initialize.retry.interval.ms`.
 

@@ -356,7 +356,7 @@ impl BrokerLifecycle {
 
     /// Delays the heartbeat that fences this broker after its handover, if a librdkafka client may have cached it as a
     /// coordinator. During the delay, such a client gets NOT_COORDINATOR and finds the new one; see
-    /// [`crate::broker::departures`].
+    /// [`crate::broker::context::departures`].
     async fn linger(&self) {
         let has_successor = || {
             let is_successor = |it: &Arc<BrokerRegistration>| {
