@@ -296,6 +296,13 @@ impl<E: IndexEntry> SparseIndex<E> {
         if self.file.is_removed() { Ok(()) } else { self.write_pending(&writing) }
     }
 
+    /// As [`Self::flush`], but only if the file is empty. Extending a file waits for a read of its last page, unless
+    /// that page is cached.
+    pub(crate) fn flush_into_empty_file(&self) -> io::Result<()> {
+        let is_empty = self.state.read().flushed == 0;
+        if is_empty { self.flush() } else { Ok(()) }
+    }
+
     /// Writes the entries that are pending now. Those that are added in the meantime stay pending.
     fn write_pending(&self, _writing: &MutexGuard<'_, ()>) -> io::Result<()> {
         let state = self.state.read();

@@ -384,7 +384,6 @@ impl Log {
         }
         // Apache Kafka trusts the indexes of a segment that ends at the recovery point.
         if self.recovery_point().max(self.checkpoint_end) < self.log_end_offset() {
-            // The next checkpoint writes the indexes. Extending a file whose last page is not cached waits for a read.
             old.close_indexes()?;
         } else {
             old.become_inactive()?;

@@ -300,10 +300,12 @@ impl Segment {
         Ok(complete && self.index.is_flushed() && self.time_index.is_flushed() && self.txn_index.is_flushed())
     }
 
-    /// Completes the indexes of a segment that will not grow. Only the transaction index is written, because the
-    /// listing has the checksum of its file.
+    /// Completes the indexes of a segment that will not grow, but leaves the writes that may wait for the disk to the
+    /// next checkpoint. The transaction index is always written, because the listing has the checksum of its file.
     pub(crate) fn close_indexes(&self) -> Result<(), StorageError> {
         self.close_time_index()?;
+        self.index.flush_into_empty_file().during("write", || self.index.file().path())?;
+        self.time_index.flush_into_empty_file().during("write", || self.time_index.file().path())?;
         self.txn_index.flush().during("write", || self.txn_index.file().path())
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use ottla_commit_log::{Log, LogConfig, SimDisk, SyncKind, UnlinkedFiles};
+use ottla_commit_log::{Log, LogConfig, LogDir, SimDisk, SyncKind, UnlinkedFiles};
 use ottla_model::Offset;
 use parking_lot::Mutex;
 
@@ -34,41 +34,61 @@ fn first_indexes(disk: &SimDisk) -> [Vec<u8>; 2] {
     [INDEX, TIME_INDEX].map(|name| read(disk, name))
 }
 
-#[test]
-fn roll_leaves_the_indexes_to_the_checkpoint_or_to_recovery() {
+fn index_sizes(disk: &SimDisk) -> [usize; 2] {
+    first_indexes(disk).map(|bytes| bytes.len())
+}
+
+/// Returns a log with three batches, whose index files have two entries each. Its first segment holds five batches.
+fn checkpointed() -> (SimDisk, LogDir, Log) {
     let (disk, dir, mut log) = new_log(&small_segments());
+    (0..3).for_each(|_| append_one(&mut log));
+    checkpoint(&dir, &mut log);
+    (disk, dir, log)
+}
+
+#[test]
+fn roll_leaves_the_extension_of_index_files_to_the_checkpoint_or_to_recovery() {
+    let (disk, dir, mut log) = checkpointed();
     append_until_roll(&mut log);
-    assert!(first_indexes(&disk).iter().all(Vec::is_empty));
+    assert_eq!(index_sizes(&disk), [2 * 8, 2 * 12]);
     let killed = disk.kill();
     let _recovered = load_dir(&open_dir(killed.clone(), DIR), &small_segments());
     drop((dir, log));
 
-    let (disk, dir, mut log) = new_log(&small_segments());
+    let (disk, dir, mut log) = checkpointed();
     append_until_roll(&mut log);
     checkpoint(&dir, &mut log);
-    assert_eq!(first_indexes(&disk).map(|bytes| bytes.len()), [4 * 8, 4 * 12]);
-    assert_eq!(first_indexes(&killed), first_indexes(&disk));
+    assert_eq!(index_sizes(&disk), [4 * 8, 4 * 12]);
+    // Recovery counts the index interval afresh, so only the last entries are sure to be equal.
+    let last_entries = |disk| {
+        let [index, time_index] = first_indexes(disk);
+        (*index.last_chunk::<8>().unwrap(), *time_index.last_chunk::<12>().unwrap())
+    };
+    assert_eq!(last_entries(&killed), last_entries(&disk));
+}
+
+#[test]
+fn roll_writes_index_files_that_are_still_empty() {
+    let (disk, _dir, mut log) = new_log(&small_segments());
+    append_until_roll(&mut log);
+    assert_eq!(index_sizes(&disk), [4 * 8, 4 * 12]);
 }
 
 /// Apache Kafka does not recover a segment that ends at the recovery point.
 #[test]
-fn roll_at_the_recovery_point_writes_the_last_time_entry_at_once() {
-    let (disk, dir, mut log) = new_log(&LogConfig { index_interval_bytes: 4096, ..small_segments() });
-    (0..5).for_each(|_| append_one(&mut log));
-    checkpoint(&dir, &mut log);
-    assert_eq!(read(&disk, TIME_INDEX).len(), 0);
-    append_one(&mut log);
-    assert_eq!((log.segment_count(), read(&disk, TIME_INDEX).len()), (2, 12));
-}
-
-#[test]
-fn roll_during_a_checkpoint_of_the_whole_segment_writes_the_last_time_entry_at_once() {
-    let (disk, _dir, mut log) = new_log(&LogConfig { index_interval_bytes: 4096, ..small_segments() });
-    (0..5).for_each(|_| append_one(&mut log));
-    let outcome = log.sync_job(SyncKind::Checkpoint).unwrap().run();
-    append_one(&mut log);
-    log.complete_sync(outcome).unwrap();
-    assert_eq!((log.recovery_point(), read(&disk, TIME_INDEX).len()), (Offset(5), 12));
+fn roll_writes_the_last_time_entry_of_a_segment_that_a_checkpoint_covers_or_is_about_to() {
+    for is_complete in [true, false] {
+        // The last batch gets no entry of its own.
+        let (disk, _dir, mut log) = new_log(&LogConfig { index_interval_bytes: 200, ..small_segments() });
+        (0..5).for_each(|_| append_one(&mut log));
+        let outcome = log.sync_job(SyncKind::Checkpoint).unwrap().run();
+        if is_complete {
+            log.complete_sync(outcome).unwrap();
+        }
+        assert_eq!(read(&disk, TIME_INDEX).len(), 12);
+        append_one(&mut log);
+        assert_eq!((log.segment_count(), read(&disk, TIME_INDEX).len()), (2, 2 * 12));
+    }
 }
 
 #[test]
