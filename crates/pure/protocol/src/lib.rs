@@ -19,6 +19,7 @@ pub mod api;
 mod api_key;
 pub mod error_response;
 mod fetch_encoder;
+mod fields;
 mod frame;
 mod header;
 mod message;
