@@ -110,12 +110,30 @@ impl Log {
         *known = end.max(*known);
     }
 
-    /// Records that `epoch` has written `offsets`, on which several batches or replicas agree.
+    /// Records that `epoch` has written `offsets`, on which several batches or replicas agree, and reports the file as
+    /// damaged if it says otherwise.
     pub(crate) fn correct_epoch(
         &mut self,
         epoch: LeaderEpoch,
         offsets: Range<Offset>,
     ) -> Result<(), StorageError> {
+        let first = offsets.start;
+        if self.adopt_epoch(epoch, offsets)? {
+            self.findings().add_rebuilt(
+                DamageKind::Checkpoint,
+                &self.path.join(LEADER_EPOCH_CHECKPOINT),
+                format_args!("leader epoch {epoch} has written offset {first}; correcting the file"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Records that `epoch` has written `offsets`. Returns whether that has changed the epochs.
+    pub(crate) fn adopt_epoch(
+        &mut self,
+        epoch: LeaderEpoch,
+        offsets: Range<Offset>,
+    ) -> Result<bool, StorageError> {
         let corrected = self.epochs.with_epoch_at(epoch, &offsets);
         // An entry may move only if no batch confirms it. Otherwise the epochs of the batches are out of order.
         let mut is_in_order = epoch.is_some()
@@ -128,19 +146,12 @@ impl Log {
         }
         if !is_in_order {
             self.note_unordered_epochs(offsets.end);
-        } else if corrected != self.epochs {
-            let what = format_args!(
-                "leader epoch {epoch} has written offset {}; correcting the file",
-                offsets.start
-            );
-            self.findings().add_rebuilt(
-                DamageKind::Checkpoint,
-                &self.path.join(LEADER_EPOCH_CHECKPOINT),
-                what,
-            );
+        }
+        let is_changed = is_in_order && corrected != self.epochs;
+        if is_changed {
             self.epochs = corrected;
             self.publish_epochs();
         }
-        Ok(())
+        Ok(is_changed)
     }
 }

@@ -84,7 +84,12 @@ impl Log {
                 .into_iter()
                 .chain(lost)
                 .for_each(|gap| log.integrity.state.lock().gaps.confirm(gap));
-            notes.unexpected_epochs.into_iter().try_for_each(|(epoch, run)| log.correct_epoch(epoch, run))
+            // A follower of a compacted log sees each epoch begin at its first remaining batch. Another replica may
+            // still have earlier batches of that epoch, so a difference to its copy is no damage.
+            notes.unexpected_epochs.into_iter().try_for_each(|(epoch, run)| match repair.prefix_end {
+                Some(_) => log.adopt_epoch(epoch, run).map(drop),
+                None => log.correct_epoch(epoch, run),
+            })
         })?;
         if repair.refreshes.is_some() {
             self.forget_outdated()?;

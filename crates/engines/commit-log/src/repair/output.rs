@@ -117,8 +117,10 @@ impl Output {
         self.writer.segment().txn_index.extend(self.old_aborts.range(gap).map(|(_, txn)| *txn).collect());
     }
 
+    /// Returns the epoch for a built batch at `offset`. It is never below that of a batch that was added before.
     pub fn epoch_of(&self, offset: Offset) -> LeaderEpoch {
-        self.epochs.epoch_of(offset).unwrap_or(LeaderEpoch::NONE)
+        let recorded = self.epochs.epoch_of(offset).unwrap_or(LeaderEpoch::NONE);
+        self.unexpected_epochs.last().map_or(recorded, |(added, _)| recorded.max(*added))
     }
 
     /// Begins a new segment, unless the current one has this base offset.

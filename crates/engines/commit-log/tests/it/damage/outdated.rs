@@ -62,6 +62,28 @@ fn refresh_ends_the_open_transaction_despite_a_crash_at_any_step() {
     }
 }
 
+/// A follower of a compacted leader sees an epoch begin at its first remaining batch.
+#[test]
+fn refresh_with_an_earlier_start_of_an_epoch_reports_no_damage() {
+    let config = LogConfig { cleanup_compact: true, ..settings() };
+    let (_, _, mut leader) = new_log(&config);
+    [0, 0, 1, 1, 1].into_iter().for_each(|epoch| _ = stage(&mut leader, batch(1, 3, NOW.0), epoch, CLIENT));
+    leader.write_staged().unwrap();
+    let whole = all(&leader);
+    // A source without the last offsets makes the refresh add an empty batch for them.
+    for source in [&whole[..], &whole[..3]] {
+        let (_disk, dir, mut log) = new_log(&config);
+        log.append_as_follower(whole[..2].to_vec(), NOW).unwrap();
+        log.append_as_follower(whole[4..].to_vec(), NOW).unwrap();
+        settle(&dir, &mut log);
+        log.mark_outdated().unwrap();
+        refresh(&dir, &mut log, source, |_| ()).unwrap();
+        assert!(all(&log).starts_with(source));
+        assert_eq!(log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), Offset(2))));
+        assert_undamaged(&dir, &mut log, "after the refresh");
+    }
+}
+
 #[test]
 fn refresh_is_void_if_the_follower_is_absent_again_before_the_swap() {
     let (_disk, dir, mut log, source) = outdated_log();
