@@ -78,6 +78,12 @@ impl Loader {
         let last = self.segments.iter().rfind(|it| it.size_bytes() > 0);
         let Some((lost, last)) = lost.zip(last) else { return Ok(()) };
         let is_passed = last.next_offset().is_ok_and(|end| end > lost.end);
+        if self.comparison.stranded().any(|it| it == last.base_offset) {
+            // These batches come from the journal, so the files are still lost. The loss now ends at the first of them.
+            let is_placeholder =
+                |it: &mut Arc<Segment>| is_passed && it.size_bytes() == 0 && it.base_offset == lost.end;
+            return self.segments.extract_if(.., is_placeholder).try_for_each(|it| it.remove_files());
+        }
         // Such an entry has never described the files, so it proves nothing about them.
         let is_invented = listed.segments.iter().all(|it| it.size == 0) && lost.start == Offset::ZERO;
         if !is_passed && !is_invented {

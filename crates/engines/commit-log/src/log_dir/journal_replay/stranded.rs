@@ -60,11 +60,13 @@ pub(super) fn is_stranded(
     }
     let segments = files.iter().filter_map(|it| Some((parse_offset_file(&it.name, names::LOG)?, it.len)));
     let segments = Vec::from_iter(segments);
-    let (is_listed, synced_end) = shared.with_stored_checks(|file| {
+    let (is_listed, synced_end, follows_loss) = shared.with_stored_checks(|file| {
         let log = file.logs.get(partition);
         let has_segment =
             log.and_then(|it| it.segments.first()).is_some_and(|it| it.base_offset <= base_offset);
-        (has_segment && file.run.is_some(), log.map(|it| it.synced_end))
+        let follows_loss =
+            log.is_some_and(|it| it.damage.iter().any(|damage| damage.offsets.end == first.base_offset));
+        (has_segment && file.run.is_some(), log.map(|it| it.synced_end), follows_loss)
     });
     let checkpoint = read_lossy(disk, &shared.path.join(REPLICATION_CHECKPOINT))?.unwrap_or_default();
     let high_watermark = parse_offsets(&checkpoint).unwrap_or_default().get(partition).copied();
@@ -75,7 +77,9 @@ pub(super) fn is_stranded(
             && (!is_listed || changes.iter().any(is_deleted)),
         was_reached: synced_end.max(high_watermark) >= Some(first.base_offset),
     };
-    let before = segments.iter().rfind(|(base, _)| *base <= first.base_offset);
+    // The empty segment after a loss was created only to end that loss, so it can take the entries.
+    let is_placeholder = |segment: &(Offset, u64)| follows_loss && *segment == (first.base_offset, 0);
+    let before = segments.iter().rfind(|it| it.0 <= first.base_offset && !is_placeholder(it));
     Ok(evidence.proves_damage()
         && before.map_or(Ok(true), |segment| precedes(shared, dir, *segment, first))?)
 }

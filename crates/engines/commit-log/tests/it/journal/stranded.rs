@@ -10,7 +10,7 @@ use ottla_model::{LeaderEpoch, Offset};
 use ottla_record::{Batch, ValidBatch};
 
 use super::workload::Step::{self, *};
-use super::workload::Workload;
+use super::workload::{TOPIC_ID, Workload};
 use crate::damage::give_up;
 use crate::support::*;
 
@@ -122,6 +122,27 @@ fn entries_of_an_unlisted_replica_do_not_raise_its_log_start_offset() {
     disk.remove_file(&Path::new(DIR).join(ottla_commit_log::names::CHECKS)).unwrap();
     let log = load_dir(&open(&disk, DIR, 2), &config()).logs.remove(0);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset::ZERO));
+}
+
+/// The broker replaces the lost directory by a gap, which the entries must not pass for an operator's restored files.
+#[test]
+fn entries_of_a_lost_log_that_was_never_listed_follow_its_loss() {
+    // The entries begin at the end of the gap, after it, or inside it.
+    for (first_entry, gap_end) in [(1, 1), (9, 1), (1, 2), (1, 3)] {
+        let synced_in_segment = if first_entry > 1 { &[Large(0), Sync(0)][..] } else { &[] };
+        let (disk, expected) = crashed(&[synced_in_segment, &[Small(0), Small(0), Commit]].concat());
+        disk.remove_dir(&Path::new(DIR).join("t-0")).unwrap();
+        let dir = open(&disk, DIR, 2);
+        dir.replace_unlisted_logs(&[(tp(), TOPIC_ID, Offset(gap_end))], NOW).unwrap();
+        drop((load(&dir).unwrap(), dir));
+
+        let (dir, mut log) = start(&disk.kill(), 3);
+        let what = format!("entries from {first_entry}, gap up to {gap_end}");
+        assert_eq!(losses(&log), [(0, first_entry, Proof::OpenEndedLoss)], "{what}");
+        assert_eq!(try_write(&mut log), None, "{what}");
+        give_up(&dir, &mut log).unwrap();
+        assert_eq!(with_records(&log), expected[first_entry as usize..], "{what}");
+    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use ottla_record::{Batch, BatchBuilder, ValidBatch};
 use crate::support::*;
 
 pub const DIRECTORY_ID: Uuid = Uuid::from_u128(7 << 70);
-const TOPIC_ID: Uuid = Uuid::from_u128(1 << 80);
+pub const TOPIC_ID: Uuid = Uuid::from_u128(1 << 80);
 const SEGMENT_MS: i64 = 1000;
 /// A file holds five commits.
 pub const LIMITS: JournalConfig = JournalConfig {
