@@ -99,6 +99,8 @@ pub struct Log {
     next_offset: Offset,
     /// Every batch below it is synced. It is between the recovery point and the log end; only a truncation lowers it.
     synced_offset: Offset,
+    /// No marker that aborts a transaction's records is at or after this offset, unless it is synced.
+    abort_end: Offset,
     /// When the last batch was staged, or else when the log was loaded.
     last_append: Millis,
     /// The position up to which the active segment's file is preallocated, or 0. Appends may pass it.
@@ -241,6 +243,11 @@ impl Log {
     /// Returns the offset below which every batch is synced in its segment. See also [`Self::durable_offset`].
     pub fn synced_offset(&self) -> Offset {
         self.synced_offset
+    }
+
+    /// Returns whether a power failure could take the marker of an aborted transaction.
+    pub fn has_unsynced_abort(&self) -> bool {
+        self.durable_offset() < self.abort_end.min(self.log_end_offset())
     }
 
     /// Sets the high watermark, clamped between the log start offset and the log end offset.

@@ -306,12 +306,12 @@ async fn flush_messages_syncs_before_the_acknowledgement() {
     assert_eq!(offsets().await, (2, 0));
     produce(&mut client, "t").await;
     assert_eq!(offsets().await, (3, 3));
-    assert!(!partition.is_durable());
+    assert!(!partition.needs_sync_before_fetch());
     assert_eq!(set(&mut client, TOPIC, "t", "flush.messages", "1").await, ok());
     produce(&mut client, "t").await;
     assert_eq!(offsets().await, (4, 4));
     // Unsynced records are not committed for replicas or consumers either.
-    assert!(partition.is_durable());
+    assert!(partition.needs_sync_before_fetch());
     node.running.stop().await;
 }
 

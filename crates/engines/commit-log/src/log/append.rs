@@ -260,6 +260,7 @@ impl Log {
 
     fn append_marker(&mut self, header: &BatchHeader, marker: TxnMarker) -> Result<(), StorageError> {
         let Some(aborted) = self.producers.append_marker(header, marker) else { return Ok(()) };
+        self.abort_end = header.next_offset();
         let index = &self.active.segment.txn_index;
         self.or_offline(index.push(aborted).during("write", || index.file().path()))
     }

@@ -30,7 +30,7 @@ use crate::listing::changes::Change;
 use crate::listing::format::{ListedLog, ScrubState};
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::producer_state::ProducerStates;
-use crate::segment::{Segment, SegmentSizes, remove_if_there};
+use crate::segment::{Segment, SegmentSizes, holder, remove_if_there};
 use crate::text_file::read_topic_id;
 
 const SEGMENT_KINDS: [&str; 4] = [names::LOG, names::INDEX, names::TIME_INDEX, names::TXN_INDEX];
@@ -248,6 +248,8 @@ impl Loader {
         let topic_id = read_topic_id(self.disk(), &self.path)?;
         let active = self.segments[self.segments.len() - 1].clone();
         let producers = self.producers.take();
+        let unsynced = &self.segments[holder(&self.segments, recovery_point)..];
+        let abort_end = if unsynced.iter().all(|it| it.txn_index.is_empty()) { Offset::ZERO } else { end };
         let view =
             new_view(partition, self.segments.clone(), &self.dir.context.tails, &active, log_start, end);
         let mut log = Log {
@@ -276,6 +278,7 @@ impl Loader {
             staged: StagedBatches::default(),
             next_offset: end,
             synced_offset: recovery_point,
+            abort_end,
             journalling: None,
             tiered_offset: Offset::ZERO,
             closed_synced_offset: Offset::ZERO,

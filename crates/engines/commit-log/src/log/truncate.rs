@@ -28,8 +28,8 @@ impl Log {
     /// `offset` is at or past the log end. If it is below the first segment, the log restarts empty at `offset`, or at
     /// the log start offset if that is lower, as it may be in a tiered log.
     ///
-    /// When it returns the recovery point on the disk is not above `offset`, so that nothing appended later is
-    /// believed to be durable.
+    /// When it returns, the truncation is durable. The recovery point on the disk is not above `offset`, so that
+    /// nothing appended later is believed to be durable.
     ///
     /// A damaged range that holds `offset` stays, and then ends there. After an error the log is offline.
     pub fn truncate_to(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
@@ -105,8 +105,8 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
-        self.announce(Change::End(offset))?;
         self.prepare_truncation(offset)?;
+        self.dir.lower_cleaner_offset(&self.shared.partition, offset)?;
         if removed == Removed::KeptAside {
             let mut end = self.log_end_offset();
             for later in self.segments.iter().rev().take_while(|it| it.base_offset > offset) {
@@ -122,21 +122,18 @@ impl Log {
         // Highest first: a crash in between leaves a log without holes.
         let keep = self.segments.partition_point(|segment| segment.base_offset <= offset);
         let removed: Vec<_> = self.segments.drain(keep..).rev().collect();
-        // A segment that returned after a power failure would follow batches of a later epoch.
         let has_removed = !removed.is_empty();
         for segment in removed {
             self.schedule_removal(segment)?;
         }
-        // With a journal the truncation is durable. The names come first, or a power failure could leave a hole.
-        let is_durable = self.journalling.is_some();
-        if is_durable || has_removed {
+        // The truncation must be durable before the next append. If a power failure kept only the append, the truncated
+        // batches could follow the new ones. The names come first, or a power failure could leave a hole.
+        if has_removed || self.journalling.is_some() {
             self.files().disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         }
         truncate_segment(&segment, offset, kept.position)?;
         self.integrity.state.lock().gaps.confirm(kept.offset..offset);
-        if is_durable {
-            segment.file()?.sync().during("sync", || segment.log.path())?;
-        }
+        segment.file()?.sync().during("sync", || segment.log.path())?;
         self.publish_segments();
         self.activate(segment, offset)?;
         if self.epochs.truncate_from_end(offset) {
@@ -157,8 +154,9 @@ impl Log {
     pub(super) fn remove_all(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
-        self.announce(Change::End(Offset::ZERO))?;
-        self.prepare_truncation(offset)?;
+        // Even if the log restarts at a higher offset, a crash in between leaves it shorter than it was.
+        self.prepare_truncation(Offset::ZERO)?;
+        self.dir.lower_cleaner_offset(&self.shared.partition, offset)?;
         // The list stays until the restart replaces it, so that it is not empty after a fault in between.
         for segment in self.segments.clone().into_iter().rev() {
             self.schedule_removal(segment)?;
@@ -200,19 +198,21 @@ impl Log {
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
     }
 
-    /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.
+    /// Announces that the batches from `offset` on will be removed. It also cancels the journal's entries, and lowers
+    /// the recovery point on disk.
     fn prepare_truncation(&mut self, offset: Offset) -> Result<(), StorageError> {
+        self.announce(Change::End(offset))?;
         self.void_journal_entries()?;
         self.begin_change();
         self.generation += 1;
         self.retry_window.truncate_to(offset);
         (self.tiered_offset, self.closed_synced_offset) = (Offset::ZERO, Offset::ZERO);
         self.synced_offset = self.synced_offset.min(offset);
+        self.abort_end = self.abort_end.min(offset);
         if offset < self.recovery_point() {
             self.shared.recovery_point.store(offset.0, Ordering::Release);
         }
-        self.dir.lower_recovery_point(&self.shared.partition, offset)?;
-        self.dir.lower_cleaner_offset(&self.shared.partition, offset)
+        self.dir.lower_recovery_point(&self.shared.partition, offset)
     }
 
     /// Removes producer snapshots by offset.

@@ -1,8 +1,9 @@
-//! A power failure soon after a recovery that has truncated a segment.
+//! A power failure soon after a truncation or a kill.
 
-use ottla_commit_log::SimDisk;
 use ottla_commit_log::disk::{CrashImage, SimDamage};
+use ottla_commit_log::{AppendOrigin, SimDisk};
 use ottla_model::Offset;
+use ottla_record::control::TransactionResult;
 
 use crate::support::*;
 
@@ -33,4 +34,30 @@ fn recovery_does_not_wait_for_the_disk_to_truncate_the_write_that_a_kill_has_cut
     write(&disk, SEGMENT, &read(&disk, SEGMENT)[..5 * size - 1]);
     let (disk, _dir, log) = restart(&disk, &config());
     assert_eq!((log.log_end_offset(), disk.syncs(|path| path.ends_with(SEGMENT))), (Offset(4), 0));
+}
+
+#[test]
+fn batches_that_a_follower_has_truncated_do_not_return_after_new_ones() {
+    let (disk, dir, mut log) = new_log(&config());
+    (0..5).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
+    checkpoint(&dir, &mut log);
+    log.truncate_to(Offset(1), NOW).unwrap();
+    assert_eq!(append(&mut log, batch(1, 3, NOW.0 + 1)).base_offset, Offset(1));
+    for seed in 0..50 {
+        let end = restart(&disk.crash(CrashImage::Torn(seed)), &config()).2.log_end_offset();
+        assert!(end <= Offset(2), "seed {seed}: the log ends at {end}");
+    }
+}
+
+#[test]
+fn abort_marker_that_a_kill_has_left_in_the_page_cache_still_needs_a_sync() {
+    let (disk, _dir, mut log) = new_log(&config());
+    append(&mut log, producer_batch(1, 0, 0, 1, true));
+    assert!(!restart(&disk, &config()).2.has_unsynced_abort());
+    stage(&mut log, marker(1, 0, TransactionResult::Abort), 0, AppendOrigin::Marker { bumped_epoch: false });
+    log.write_staged().unwrap();
+    let (_disk, dir, mut log) = restart(&disk, &config());
+    assert!(log.has_unsynced_abort());
+    checkpoint(&dir, &mut log);
+    assert!(!log.has_unsynced_abort());
 }

@@ -94,8 +94,10 @@ impl Partition {
 
     fn follower_log(&self) -> FollowerLog {
         let ((end, last_epoch), synced) = (self.log.fetch_position(), self.log.durable_offset());
-        let must_be_synced =
-            self.durability == Durability::Fsync || end - synced >= self.log.config().flush_messages;
+        // The leader's sync of an abort marker is not enough, because this replica may be the next leader.
+        let must_be_synced = self.durability == Durability::Fsync
+            || end - synced >= self.log.config().flush_messages
+            || self.log.has_unsynced_abort();
         FollowerLog { end, is_durable: end <= synced || !must_be_synced, last_epoch }
     }
 

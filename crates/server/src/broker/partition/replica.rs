@@ -203,7 +203,7 @@ impl Partition {
             traffic: context.traffic.of(topic_id, log.partition().partition),
             mirror: ArcSwapOption::empty(),
             min_insync_replicas: AtomicUsize::new(1),
-            durable: AtomicBool::default(),
+            needs_sync_before_fetch: AtomicBool::default(),
             throttled: Default::default(),
             is_replicated_remotely: AtomicBool::default(),
             releases: ArcSwapOption::empty(),
@@ -273,7 +273,7 @@ impl Partition {
 
     pub fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
-        self.handle.durable.store(durability == Durability::Fsync, Ordering::Relaxed);
+        self.publish_need_for_sync();
         // Apache Kafka rejects a crashed directory that has a journal, so tiering alone must not open one.
         let uses_journal = durability == Durability::Fsync && *self.handle.name.topic != *METADATA_TOPIC;
         let committer = self.sync.committer.as_ref().filter(|_| uses_journal);
@@ -285,6 +285,11 @@ impl Partition {
         }
         self.journal = committer.cloned().map(Waker::from);
         self.sync_if_durable();
+    }
+
+    fn publish_need_for_sync(&self) {
+        let needs_sync = self.durability == Durability::Fsync || self.log.has_unsynced_abort();
+        self.handle.needs_sync_before_fetch.store(needs_sync, Ordering::Relaxed);
     }
 
     /// Arranges for the written records to become durable. [`Self::synced`] follows.
@@ -413,6 +418,7 @@ impl Partition {
     fn follow(&mut self, registration: &Registration) {
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         self.role = Role::Follows;
+        self.publish_need_for_sync();
         self.handle.set_leadership(LeadershipState { epoch: registration.leader_epoch, leads: false });
     }
 

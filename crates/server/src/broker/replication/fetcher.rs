@@ -141,9 +141,9 @@ impl Fetcher {
         for command in self.inbox.take() {
             match command {
                 Command::Follow(handle, epoch) => {
-                    let is_durable = handle.is_durable();
+                    let needs_sync = handle.needs_sync_before_fetch();
                     let slot = self.session.follow(handle, epoch);
-                    if is_durable {
+                    if needs_sync {
                         self.sync_first(slot);
                     }
                 }

@@ -1,6 +1,6 @@
 //! An undamaged log yields no finding, whatever happens to it during a pass.
 
-use ottla_commit_log::disk::CrashImage;
+use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{CheckedReader, CleanerLimits, ScrubJob};
 use ottla_model::random::Random;
 use ottla_model::{Monotonic, ProducerId};
@@ -131,4 +131,22 @@ fn closing_time_index_entry_from_before_a_kill_survives_a_later_power_failure() 
     settle(&dir, &mut log);
     let after = disk.crash(ottla_commit_log::disk::CrashImage::LoseUnsynced);
     assert_eq!(read(&after, "00000000000000000000.timeindex").len(), 12);
+}
+
+/// Without an exact listing, only the checkpointed recovery point tells a start how long the log must be.
+#[test]
+fn full_truncation_that_is_interrupted_at_any_step_is_no_loss() {
+    let original = transactional_log(&settings()).0;
+    for step in 0.. {
+        let (disk, _dir, mut log) = restart(&original, &settings());
+        disk.inject(SimFault::StopAt(disk.operations() + step));
+        let truncated = log.truncate_fully_and_start_at(Offset(100), NOW);
+        for image in [CrashImage::ProcessKilled, CrashImage::Torn(step)] {
+            let (_, dir, _log) = restart(&disk.crash(image), &settings());
+            assert!(dir.findings().is_empty(), "step {step}, {image:?}: {:?}", dir.findings());
+        }
+        if truncated.is_ok() {
+            return;
+        }
+    }
 }

@@ -34,8 +34,8 @@ pub struct PartitionHandle {
     pub slot: Slot,
     /// Whether only the node's own admin clients may produce to the partition.
     pub is_internal: bool,
-    /// Whether records must be synced before they are committed (`acks.durability=fsync`).
-    pub(super) durable: AtomicBool,
+    /// See [`Self::needs_sync_before_fetch`].
+    pub(super) needs_sync_before_fetch: AtomicBool,
     /// `remote.replication.enable`
     pub(in crate::broker::partition) is_replicated_remotely: AtomicBool,
     pub topic_id: Uuid,
@@ -83,9 +83,10 @@ impl PartitionHandle {
         &self.view
     }
 
-    /// Returns whether records must be synced before they are committed (`acks.durability=fsync`).
-    pub fn is_durable(&self) -> bool {
-        self.durable.load(Ordering::Relaxed)
+    /// Returns whether a follower must sync its log before its first fetch reports the log end. That is the case with
+    /// `acks.durability=fsync`, and after an unsynced abort marker.
+    pub fn needs_sync_before_fetch(&self) -> bool {
+        self.needs_sync_before_fetch.load(Ordering::Relaxed)
     }
 
     /// Returns `min.insync.replicas`.

@@ -449,6 +449,40 @@ async fn only_an_abort_marker_waits_for_a_sync_without_fsync() {
     }
 }
 
+/// A follower can become the leader after a power failure, and the former leader then truncates its own marker.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_syncs_only_an_abort_marker_before_it_reports_its_position_without_fsync() {
+    for (result, is_durable) in [(TransactionResult::Commit, true), (TransactionResult::Abort, false)] {
+        let (shard, slot) = durable_partition(&SimDisk::new()).await;
+        let (producer, epoch) = (ProducerId(1), ProducerEpoch(0));
+        let mut records = BatchBuilder::default().producer(producer, epoch, 0).transactional();
+        records.append(Millis(1), None, Some(b"value"));
+        let marker = EndTxnMarker { result, coordinator_epoch: 0 }.to_batch(producer, epoch, Millis(1));
+        let at = |offset, bytes: &Bytes| {
+            let stamped = StampedBatch::restamp(Batch::parse(bytes).unwrap(), Offset(offset), LeaderEpoch(0));
+            Batch::parse(&stamped.to_bytes()).unwrap()
+        };
+        let batches = vec![at(0, &records.build()), at(1, &marker)];
+        shard
+            .run(move |state| {
+                let partition = state.partition(slot).unwrap();
+                partition.durability = Durability::PageCache;
+                partition.apply(&registration(NodeId(2)), Monotonic(1));
+                let replicate = |partition: &mut Partition, batches: Vec<Batch>| {
+                    let (epoch, batches) = (LeaderEpoch(0), batches.into());
+                    let replicated =
+                        Replicated { epoch, batches, high_watermark: Offset(0), log_start: Offset(0) };
+                    partition.replicate(replicated, Millis(1)).unwrap().is_durable
+                };
+                assert_eq!(replicate(partition, batches), is_durable);
+                let outcome = partition.log.sync_job(SyncKind::Commit).unwrap().run();
+                partition.log.complete_sync(outcome).unwrap();
+                assert!(replicate(partition, vec![stamped(2, 0)]), "later records need no sync");
+            })
+            .await;
+    }
+}
+
 /// Otherwise one abort would make a busy coordinator wait for syncs from then on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn append_behind_an_abort_marker_waits_for_that_marker_but_for_no_sync_of_its_own() {
