@@ -2,7 +2,7 @@
 //!
 //! When a writer stops a table, it stores the reason in the metadata of the offset that it commits for partition 0.
 //! `ottla iceberg status` reads it there. The reason is not stored in the table, because a failure of the catalog or
-//! the store may be what stopped it.
+//! the store may be what stopped it. For the same reason, the metadata has a second copy of a table's divergence.
 
 use std::collections::BTreeMap;
 
@@ -66,22 +66,31 @@ impl Group {
         self.commit(&all.collect()).await
     }
 
-    /// Stores why a table has stopped. `offsets` are its committed ones, if it could be opened.
+    /// Stores why a table has stopped. `offsets` are its committed ones, and `divergence` is the cause of its
+    /// divergence. If the table could not be opened, both stay as they are stored.
     pub async fn store_stop(
         &self,
         topic: &str,
-        offsets: Option<&Offsets>,
+        (offsets, divergence): (Option<&Offsets>, Option<&str>),
         cause: &str,
     ) -> Result<(), String> {
         let first = TopicPartition::new(topic, 0);
-        let offset = match offsets {
-            Some(offsets) => Offset(offsets.position(0).offset),
-            None => self.fetch().await?.get(&first).map_or(Offset::ZERO, |it| it.offset),
+        let (offset, divergence) = match offsets {
+            Some(offsets) => {
+                let note =
+                    divergence.map(|cause| json!({"committed_ms": offsets.committed_ms, "cause": cause}));
+                (Offset(offsets.position(0).offset), note)
+            }
+            None => match self.fetch().await?.get(&first) {
+                Some(stored) => (stored.offset, self.own_metadata(stored).map(|it| it["divergence"].clone())),
+                None => (Offset::ZERO, None),
+            },
         };
         let metadata = json!({
             "version": 1, "destination": self.destination, "stopped_ms": now_ms(),
             "committed_ms": offsets.and_then(|it| it.committed_ms),
             "cause": format!("{:.CAUSE_CHARS_MAX$}", printable(cause)),
+            "divergence": divergence,
         });
         self.commit(&[(first, Committed { metadata: metadata.to_string(), ..offset.into() })].into()).await
     }
@@ -97,15 +106,27 @@ impl Group {
     /// Returns the stored stops by topic.
     pub async fn stops(&self) -> Result<BTreeMap<String, Stop>, String> {
         let parse = |(of, committed): (TopicPartition, Committed)| {
-            let json = committed
-                .metadata
-                .parse::<Value>()
-                .ok()
-                .filter(|it| it["destination"] == self.destination)?;
+            let json = self.own_metadata(&committed)?;
             let (at_ms, cause) = (json["stopped_ms"].as_i64()?, printable(json["cause"].as_str()?));
             Some((of.topic.to_string(), Stop { at_ms, cause, committed_ms: json["committed_ms"].as_i64() }))
         };
         Ok(self.fetch().await?.into_iter().filter_map(parse).collect())
+    }
+
+    /// Returns the cause of a divergence that was stored for a table with these offsets.
+    pub async fn divergence(&self, offsets: &Offsets) -> Result<Option<String>, String> {
+        let first = TopicPartition::new(offsets.source.topic.as_str(), 0);
+        let Some(json) = self.fetch().await?.get(&first).and_then(|it| self.own_metadata(it)) else {
+            return Ok(None);
+        };
+        let note = &json["divergence"];
+        let is_current = note["committed_ms"].as_i64() == offsets.committed_ms;
+        Ok(note["cause"].as_str().filter(|_| is_current).map(printable))
+    }
+
+    /// Returns the metadata of an offset, if a writer with this destination has stored it.
+    fn own_metadata(&self, committed: &Committed) -> Option<Value> {
+        committed.metadata.parse::<Value>().ok().filter(|it| it["destination"] == self.destination)
     }
 
     async fn fetch(&self) -> Result<BTreeMap<TopicPartition, Committed>, String> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_client::consumer::EncodedBatch;
 use ottla_tables::{History, NewTable, Offsets, TableMetadata, TableSchema, table_name};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::cluster::{ByPartition, Topic};
 use crate::config::Mode;
@@ -80,6 +80,12 @@ pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> R
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);
     let mut table = Table::new(Arc::clone(catalog), (version, history), offsets, context.memory.share())?;
     table.divergence = table.divergence.or(divergence);
+    if table.divergence.is_none() {
+        // The writer that found it may have been unable to store it in the table. The group is optional, because the
+        // ACLs may deny it.
+        let stored = context.group.divergence(&table.committed).await;
+        table.divergence = stored.inspect_err(|error| debug!(table = name, "{error}")).unwrap_or_default();
+    }
     let wanted = config.of_topic(&topic.source.topic);
     if wanted.mode == Mode::KeyValue && table.layout.has_value_columns() {
         warn!(table = name, "the mode is key_value, so new rows leave the table's other columns null");

@@ -251,7 +251,9 @@ impl<'a> Worker<'a> {
         // undone.
         if !needs_repair {
             let offsets = table.map(|it| &it.committed).filter(|it| self.belongs_to_topic(it));
-            let stored = context.group.store_stop(topic, offsets, &cause.without_records()).await;
+            let divergence = table.and_then(|it| it.divergence.as_deref());
+            let stored =
+                context.group.store_stop(topic, (offsets, divergence), &cause.without_records()).await;
             self.may_have_stored_stop = true;
             self.warn_of_group(stored);
         }

@@ -154,3 +154,20 @@ fn table_past_the_log_end_stays_stopped_after_the_log_has_grown() {
     until(|| lake.values() == "a a b c d");
     until(|| lake.command("status FILE").output().unwrap().status.success());
 }
+
+#[test]
+fn table_past_the_log_end_stays_stopped_after_a_restart_although_it_lacks_the_property() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    replace(&lake.metadata_file("orders"), r#"{\"0\":1"#, r#"{\"0\":3"#);
+    let cause = "next offset 3 is past the log end 1";
+    lake.copy(1, cause);
+    replace(&lake.metadata_file("orders"), "ottla.divergence", "another.property");
+    lake.send("orders", "b c d");
+    lake.copy(1, cause);
+    assert_eq!(lake.values(), "a");
+
+    lake.expect("adopt FILE orders --to-earliest --yes", 0, "adopted");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a a b c d");
+}
