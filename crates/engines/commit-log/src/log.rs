@@ -99,6 +99,8 @@ pub struct Log {
     next_offset: Offset,
     /// Every batch below it is synced. It is between the recovery point and the log end; only a truncation lowers it.
     synced_offset: Offset,
+    /// The end of the last truncation that was left to a sync job, or 0.
+    truncated_to: Offset,
     /// No marker that aborts a transaction's records is at or after this offset, unless it is synced.
     abort_end: Offset,
     /// When the last batch was staged, or else when the log was loaded.

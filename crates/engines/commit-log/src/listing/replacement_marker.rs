@@ -2,7 +2,7 @@
 //!
 //! It is an empty file, `<end of the log>.<offset that the lost log has reached>.replacement`. It stays until the
 //! replica leads or follows. It is void if the log has grown past that end, because an operator has restored batches or
-//! another program has written some.
+//! another program has written some. Batches that the journal has saved from the lost log move it to their end instead.
 
 use std::path::Path;
 

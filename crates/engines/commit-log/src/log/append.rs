@@ -206,6 +206,9 @@ impl Log {
         let header = batch.header;
         self.check_may_append(&header)?;
         self.assert_follows(&header);
+        if self.has_unsynced_truncation() {
+            self.sync_truncation()?;
+        }
         let size = batch.size_bytes() as u64;
         if self.is_roll_due(&header, size, now) && self.may_roll(&header, size)? {
             self.write_staged()?;

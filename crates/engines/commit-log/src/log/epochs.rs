@@ -10,7 +10,7 @@ use super::loader::Loader;
 use crate::checkpoint;
 use crate::damage::DamageKind;
 use crate::epoch_cache::EpochCache;
-use crate::error::StorageError;
+use crate::error::{StorageError, unless_disk_full};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::scan::Walk;
 use crate::segment::holder;
@@ -151,6 +151,9 @@ impl Log {
         if is_changed {
             self.epochs = corrected;
             self.publish_epochs();
+            // After a crash, a start would check only the latest epoch against the batches.
+            let stored = self.epochs_file.replace(self.files().disk(), &self.path, self.epochs.entries());
+            self.or_offline(unless_disk_full(stored))?;
         }
         Ok(is_changed)
     }

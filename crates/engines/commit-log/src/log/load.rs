@@ -278,6 +278,12 @@ impl Loader {
             staged: StagedBatches::default(),
             next_offset: end,
             synced_offset: recovery_point,
+            // A killed process may have left its truncation unsynced.
+            truncated_to: if self.comparison.changes.contains(&Change::End(end)) {
+                end
+            } else {
+                Offset::ZERO
+            },
             abort_end,
             journalling: None,
             tiered_offset: Offset::ZERO,

@@ -120,7 +120,14 @@ impl Loader {
         for marker in entries.iter().filter_map(|entry| ReplacementMarker::parse(&entry.name)) {
             let last = self.segments.iter().rfind(|it| it.size_bytes() > 0);
             let has_grown = last.is_some_and(|it| it.next_offset().map_or(true, |end| end > marker.end));
-            if has_grown || found.is_some() {
+            let stranded = last.filter(|it| self.comparison.stranded().any(|base| base == it.base_offset));
+            if let Some(stranded) = stranded.filter(|_| has_grown && found.is_none()) {
+                // Batches from the journal do not show where the lost log has ended.
+                let moved = ReplacementMarker { end: stranded.next_offset()?, ..marker };
+                moved.create(self.disk(), &self.path)?;
+                marker.remove(self.disk(), &self.path)?;
+                found = Some(moved);
+            } else if has_grown || found.is_some_and(|it| it != marker) {
                 marker.remove(self.disk(), &self.path)?;
             } else {
                 found = Some(marker);

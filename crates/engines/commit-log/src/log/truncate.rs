@@ -14,7 +14,7 @@ use crate::integrity::reporting_scan::Origin;
 use crate::listing::changes::Change;
 use crate::names;
 use crate::producer_state::ProducerStates;
-use crate::segment::{Boundary, Segment, remove_if_there};
+use crate::segment::{Boundary, Segment, holder, remove_if_there};
 
 /// What becomes of truncated batches.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,8 +28,8 @@ impl Log {
     /// `offset` is at or past the log end. If it is below the first segment, the log restarts empty at `offset`, or at
     /// the log start offset if that is lower, as it may be in a tiered log.
     ///
-    /// When it returns, the truncation is durable. The recovery point on the disk is not above `offset`, so that
-    /// nothing appended later is believed to be durable.
+    /// When it returns the recovery point on the disk is not above `offset`, so that nothing appended later is
+    /// believed to be durable. The truncation itself may [need a sync](Self::has_unsynced_truncation).
     ///
     /// A damaged range that holds `offset` stays, and then ends there. After an error the log is offline.
     pub fn truncate_to(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
@@ -69,6 +69,22 @@ impl Log {
         self.or_offline(result)
     }
 
+    /// Returns whether a power failure could undo the last truncation. Unless a sync job completes first, the next append
+    /// then blocks for a sync. If a power failure kept only that append, the truncated batches could follow it.
+    #[inline]
+    pub fn has_unsynced_truncation(&self) -> bool {
+        self.synced_offset < self.truncated_to
+    }
+
+    #[cold]
+    pub(super) fn sync_truncation(&mut self) -> Result<(), StorageError> {
+        // The log may have rolled since.
+        let segment = &self.segments[holder(&self.segments, self.truncated_to + -1)];
+        self.or_offline(segment.file().and_then(|file| file.sync().during("sync", || segment.log.path())))?;
+        self.truncated_to = Offset::ZERO;
+        Ok(())
+    }
+
     /// Removes everything; the log is empty and begins and ends at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
@@ -105,8 +121,8 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
+        self.announce(Change::End(offset))?;
         self.prepare_truncation(offset)?;
-        self.dir.lower_cleaner_offset(&self.shared.partition, offset)?;
         if removed == Removed::KeptAside {
             let mut end = self.log_end_offset();
             for later in self.segments.iter().rev().take_while(|it| it.base_offset > offset) {
@@ -126,14 +142,19 @@ impl Log {
         for segment in removed {
             self.schedule_removal(segment)?;
         }
-        // The truncation must be durable before the next append. If a power failure kept only the append, the truncated
-        // batches could follow the new ones. The names come first, or a power failure could leave a hole.
+        // A segment that returned after a power failure would follow batches of a later epoch. The names come first, or
+        // a power failure could leave a hole.
         if has_removed || self.journalling.is_some() {
             self.files().disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         }
         truncate_segment(&segment, offset, kept.position)?;
         self.integrity.state.lock().gaps.confirm(kept.offset..offset);
-        segment.file()?.sync().during("sync", || segment.log.path())?;
+        self.truncated_to = offset;
+        // Without a journal, a segment with unsynced batches is left to a sync job, which does not block the owner.
+        if self.journalling.is_some() || self.synced_offset >= offset || kept.position == 0 {
+            segment.file()?.sync().during("sync", || segment.log.path())?;
+            self.truncated_to = Offset::ZERO;
+        }
         self.publish_segments();
         self.activate(segment, offset)?;
         if self.epochs.truncate_from_end(offset) {
@@ -154,9 +175,12 @@ impl Log {
     pub(super) fn remove_all(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
-        // Even if the log restarts at a higher offset, a crash in between leaves it shorter than it was.
-        self.prepare_truncation(Offset::ZERO)?;
-        self.dir.lower_cleaner_offset(&self.shared.partition, offset)?;
+        self.announce(Change::End(Offset::ZERO))?;
+        self.prepare_truncation(offset)?;
+        // A crash between the removals leaves the log shorter than it was, which must not pass for a loss. A full disk
+        // must not fail this, because the removals free space.
+        self.shared.recovery_point.store(0, Ordering::Release);
+        unless_disk_full(self.dir.lower_recovery_point(self.partition(), Offset::ZERO))?;
         // The list stays until the restart replaces it, so that it is not empty after a fault in between.
         for segment in self.segments.clone().into_iter().rev() {
             self.schedule_removal(segment)?;
@@ -198,10 +222,8 @@ impl Log {
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
     }
 
-    /// Announces that the batches from `offset` on will be removed. It also cancels the journal's entries, and lowers
-    /// the recovery point on disk.
+    /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.
     fn prepare_truncation(&mut self, offset: Offset) -> Result<(), StorageError> {
-        self.announce(Change::End(offset))?;
         self.void_journal_entries()?;
         self.begin_change();
         self.generation += 1;
@@ -209,10 +231,12 @@ impl Log {
         (self.tiered_offset, self.closed_synced_offset) = (Offset::ZERO, Offset::ZERO);
         self.synced_offset = self.synced_offset.min(offset);
         self.abort_end = self.abort_end.min(offset);
+        self.truncated_to = self.truncated_to.min(offset);
         if offset < self.recovery_point() {
             self.shared.recovery_point.store(offset.0, Ordering::Release);
         }
-        self.dir.lower_recovery_point(&self.shared.partition, offset)
+        self.dir.lower_recovery_point(&self.shared.partition, offset)?;
+        self.dir.lower_cleaner_offset(&self.shared.partition, offset)
     }
 
     /// Removes producer snapshots by offset.

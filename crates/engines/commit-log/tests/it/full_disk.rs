@@ -228,6 +228,16 @@ fn lack_of_inodes_fails_only_writes_that_need_a_file() {
 }
 
 #[test]
+fn checkpointed_log_restarts_at_a_higher_offset_on_a_disk_without_a_free_byte() {
+    let (disk, dir, mut log) = new_log(&config());
+    append(&mut log, batch(1, 10_000, NOW.0));
+    checkpoint(&dir, &mut log);
+    disk.inject(SimFault::Full(disk.used_bytes()));
+    log.truncate_fully_and_start_at(Offset(100), NOW).unwrap();
+    assert_eq!((log.is_offline(), log.log_end_offset()), (false, Offset(100)));
+}
+
+#[test]
 fn logs_are_synced_closed_and_loaded_on_a_disk_without_a_free_byte() {
     for (is_reserved, is_clean) in [(true, true), (true, false), (false, true), (false, false)] {
         let disk = SimDisk::new();

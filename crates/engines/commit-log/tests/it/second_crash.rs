@@ -38,15 +38,31 @@ fn recovery_does_not_wait_for_the_disk_to_truncate_the_write_that_a_kill_has_cut
 
 #[test]
 fn batches_that_a_follower_has_truncated_do_not_return_after_new_ones() {
-    let (disk, dir, mut log) = new_log(&config());
-    (0..5).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
-    checkpoint(&dir, &mut log);
-    log.truncate_to(Offset(1), NOW).unwrap();
-    assert_eq!(append(&mut log, batch(1, 3, NOW.0 + 1)).base_offset, Offset(1));
-    for seed in 0..50 {
-        let end = restart(&disk.crash(CrashImage::Torn(seed)), &config()).2.log_end_offset();
-        assert!(end <= Offset(2), "seed {seed}: the log ends at {end}");
+    for is_synced in [true, false] {
+        let (disk, dir, mut log) = new_log(&config());
+        (0..5).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
+        if is_synced {
+            checkpoint(&dir, &mut log);
+        }
+        log.truncate_to(Offset(1), NOW).unwrap();
+        assert_eq!(append(&mut log, batch(1, 3, NOW.0 + 1)).base_offset, Offset(1));
+        for seed in 0..50 {
+            let end = restart(&disk.crash(CrashImage::Torn(seed)), &config()).2.log_end_offset();
+            assert!(end <= Offset(2), "seed {seed}: the log ends at {end}");
+        }
     }
+}
+
+#[test]
+fn truncation_leaves_the_sync_of_unsynced_batches_to_a_job() {
+    let (disk, dir, mut log) = new_log(&config());
+    let syncs = || disk.syncs(|path| path.ends_with(SEGMENT));
+    (0..5).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
+    log.truncate_to(Offset(1), NOW).unwrap();
+    assert_eq!((syncs(), log.has_unsynced_truncation()), (0, true));
+    checkpoint(&dir, &mut log);
+    append(&mut log, batch(1, 3, NOW.0));
+    assert_eq!((syncs(), log.has_unsynced_truncation()), (1, false));
 }
 
 #[test]

@@ -94,10 +94,7 @@ impl Partition {
 
     fn follower_log(&self) -> FollowerLog {
         let ((end, last_epoch), synced) = (self.log.fetch_position(), self.log.durable_offset());
-        // The leader's sync of an abort marker is not enough, because this replica may be the next leader.
-        let must_be_synced = self.durability == Durability::Fsync
-            || end - synced >= self.log.config().flush_messages
-            || self.log.has_unsynced_abort();
+        let must_be_synced = self.publish_need_for_sync() || end - synced >= self.log.config().flush_messages;
         FollowerLog { end, is_durable: end <= synced || !must_be_synced, last_epoch }
     }
 

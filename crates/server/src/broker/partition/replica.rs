@@ -287,9 +287,18 @@ impl Partition {
         self.sync_if_durable();
     }
 
-    fn publish_need_for_sync(&self) {
-        let needs_sync = self.durability == Durability::Fsync || self.log.has_unsynced_abort();
-        self.handle.needs_sync_before_fetch.store(needs_sync, Ordering::Relaxed);
+    /// Returns whether a follower must sync its log before it fetches, and publishes that for a fetcher that takes over.
+    ///
+    /// The leader's sync of an abort marker is not enough, because this replica may be the next leader. The sync of a
+    /// truncation would otherwise block the shard at the next append.
+    pub(super) fn publish_need_for_sync(&self) -> bool {
+        let needs_sync = self.durability == Durability::Fsync
+            || self.log.has_unsynced_abort()
+            || self.log.has_unsynced_truncation();
+        if needs_sync != self.handle.needs_sync_before_fetch() {
+            self.handle.needs_sync_before_fetch.store(needs_sync, Ordering::Relaxed);
+        }
+        needs_sync
     }
 
     /// Arranges for the written records to become durable. [`Self::synced`] follows.
@@ -306,10 +315,11 @@ impl Partition {
         }
     }
 
-    /// Requests a sync of unsynced records in fsync mode. The high watermark depends on it even if no acknowledgement
-    /// is pending.
+    /// Requests a sync of unsynced records in fsync mode, and of an abort marker in any mode. The high watermark and a
+    /// mirror's stop depend on it even if no acknowledgement is pending.
     fn sync_if_durable(&self) {
-        if self.durability == Durability::Fsync && self.log.durable_offset() < self.log.log_end_offset() {
+        let is_unsynced = self.log.durable_offset() < self.log.log_end_offset();
+        if self.durability == Durability::Fsync && is_unsynced || self.log.has_unsynced_abort() {
             self.request_sync();
         }
     }

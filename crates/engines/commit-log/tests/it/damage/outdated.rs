@@ -72,7 +72,7 @@ fn refresh_with_an_earlier_start_of_an_epoch_reports_no_damage() {
     let whole = all(&leader);
     // A source without the last offsets makes the refresh add an empty batch for them.
     for source in [&whole[..], &whole[..3]] {
-        let (_disk, dir, mut log) = new_log(&config);
+        let (disk, dir, mut log) = new_log(&config);
         log.append_as_follower(whole[..2].to_vec(), NOW).unwrap();
         log.append_as_follower(whole[4..].to_vec(), NOW).unwrap();
         settle(&dir, &mut log);
@@ -81,6 +81,7 @@ fn refresh_with_an_earlier_start_of_an_epoch_reports_no_damage() {
         assert!(all(&log).starts_with(source));
         assert_eq!(log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), Offset(2))));
         assert_undamaged(&dir, &mut log, "after the refresh");
+        assert!(read(&disk, "leader-epoch-checkpoint").ends_with(b"\n1 2\n"));
     }
 }
 

@@ -145,6 +145,23 @@ fn entries_of_a_lost_log_that_was_never_listed_follow_its_loss() {
     }
 }
 
+/// A start does not trust a gap in a listing that is not exact, so only the marker shows the loss.
+#[test]
+fn entries_do_not_end_the_replacement_of_a_lost_log() {
+    let (disk, expected) = crashed(&[Small(0), Small(0), Commit]);
+    disk.remove_dir(&Path::new(DIR).join("t-0")).unwrap();
+    let dir = open(&disk, DIR, 5);
+    dir.create_replacements(&[(tp(), TOPIC_ID)]).unwrap();
+    dir.replace_unlisted_logs(&[(tp(), TOPIC_ID, Offset(1))], NOW).unwrap();
+    drop((load(&dir).unwrap(), dir));
+
+    let (_dir, mut log) = start(&disk.kill(), 6);
+    assert!(log.is_replacement());
+    assert_eq!(read_all(&log, Offset(1), 1 << 20), expected[1..]);
+    log.stop_at_unknown_end(NOW).unwrap();
+    assert_eq!(try_write(&mut log), None);
+}
+
 #[test]
 fn entries_of_a_missing_earlier_segment_are_kept_around_a_write_that_was_synced_in_it() {
     let steps = [Small(0), Commit, Large(0), Sync(0), Small(0), Commit, Roll(0), Sync(0)];

@@ -84,7 +84,7 @@ impl PartitionHandle {
     }
 
     /// Returns whether a follower must sync its log before its first fetch reports the log end. That is the case with
-    /// `acks.durability=fsync`, and after an unsynced abort marker.
+    /// `acks.durability=fsync`, and after an abort marker or a truncation.
     pub fn needs_sync_before_fetch(&self) -> bool {
         self.needs_sync_before_fetch.load(Ordering::Relaxed)
     }
