@@ -69,8 +69,8 @@ impl Log {
         self.or_offline(result)
     }
 
-    /// Returns whether a power failure could undo the last truncation. Unless a sync job completes first, the next append
-    /// then blocks for a sync. If a power failure kept only that append, the truncated batches could follow it.
+    /// Returns whether a power failure could undo the last truncation. The next append then blocks for a sync, because
+    /// the truncated batches could otherwise follow it.
     #[inline]
     pub fn has_unsynced_truncation(&self) -> bool {
         self.synced_offset < self.truncated_to

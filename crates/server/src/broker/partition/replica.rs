@@ -287,7 +287,7 @@ impl Partition {
         self.sync_if_durable();
     }
 
-    /// Returns whether a follower must sync its log before it fetches, and publishes that for a fetcher that takes over.
+    /// Returns whether a follower must sync its log before it fetches, and publishes that for its next fetcher.
     ///
     /// The leader's sync of an abort marker is not enough, because this replica may be the next leader. The sync of a
     /// truncation would otherwise block the shard at the next append.
