@@ -16,7 +16,7 @@ use crate::prerequisite::{
 use crate::{apache_tests, e2e, fuzz, schemas, sim, tidy};
 
 /// The commits whose public API must keep working.
-const RELEASES: [&str; 3] = ["4fcc79d", "43a12a8", "79aac3f"];
+const RELEASES: [&str; 4] = ["4fcc79d", "43a12a8", "79aac3f", "d916f37"];
 /// The features that enable the test targets which `cargo test --workspace` leaves out.
 const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs,ottla-protocol/other-codecs";
 
