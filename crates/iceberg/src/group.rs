@@ -120,7 +120,7 @@ impl Group {
             return Ok(None);
         };
         let note = &json["divergence"];
-        let is_current = note["committed_ms"].as_i64() == offsets.committed_ms;
+        let is_current = offsets.committed_ms.is_some_and(|ms| note["committed_ms"] == ms);
         Ok(note["cause"].as_str().filter(|_| is_current).map(printable))
     }
 

@@ -243,7 +243,11 @@ impl Inspector {
         if let Some(problem) = status.problem.clone().filter(|_| restart != Restart::Rows) {
             return Err(problem);
         }
-        match (restart, &before, metadata.divergence()) {
+        let divergence = match (metadata.divergence(), &before) {
+            (None, Some(before)) => self.group.divergence(before).await.unwrap_or_default(),
+            (stored, _) => stored,
+        };
+        match (restart, &before, divergence) {
             (Restart::Kept, Some(before), _) if before.source != topic.source => {
                 status.warning = last_rows::check(access, metadata, &topic, before).await?;
             }

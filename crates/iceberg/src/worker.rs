@@ -105,6 +105,8 @@ struct Worker<'a> {
     stopped: Option<Stopped>,
     /// Whether this process or an earlier one may have stored a stop in the group.
     may_have_stored_stop: bool,
+    /// The table's `committed_ms` when its divergence was last stored in the group.
+    divergence_stored_at: Option<i64>,
     /// Whether this process has seen the table.
     has_existed: bool,
     /// Whether the table has committed, or has had nothing to copy.
@@ -132,6 +134,7 @@ impl<'a> Worker<'a> {
             failure: None,
             stopped: None,
             may_have_stored_stop: true,
+            divergence_stored_at: None,
             has_existed: false,
             has_worked: false,
             retries: Retries::default(),
@@ -146,6 +149,9 @@ impl<'a> Worker<'a> {
         let is_ending = is_complete || self.failure.is_some() || *context.shutdown.borrow();
         if is_ending {
             self.reader = Reader::default();
+        }
+        if let Some(table) = table {
+            self.store_divergence(table).await;
         }
         if let (Some(table), Some(stopped)) = (&mut *table, &mut self.stopped)
             && stopped.must_reload
@@ -184,6 +190,20 @@ impl<'a> Worker<'a> {
                 Ok(if table.is_none() && context.until == Until::End { Break(()) } else { Continue(()) })
             }
         }
+    }
+
+    /// Stores a new divergence in the group. It precedes any call to the catalog, whose outage may outlast the process.
+    async fn store_divergence(&mut self, table: &Table) {
+        let committed_ms = table.committed.committed_ms;
+        let Some(cause) = table.divergence.as_deref().filter(|_| self.divergence_stored_at != committed_ms)
+        else {
+            return;
+        };
+        let stored =
+            self.context.group.store_stop(self.name, (Some(&table.committed), Some(cause)), cause).await;
+        self.may_have_stored_stop = true;
+        self.divergence_stored_at = committed_ms.filter(|_| stored.is_ok());
+        self.warn_of_group(stored);
     }
 
     /// Stores a new divergence in the table. Fails if the table has one, unless the worker is already ending.
@@ -412,7 +432,9 @@ impl<'a> Worker<'a> {
         (self.last_commit, self.has_worked) = (Instant::now(), true);
         self.retries.succeeded(Some(self.name));
         self.publish(Some(table));
-        if self.belongs_to_topic(&table.committed) {
+        if table.divergence.is_some() {
+            self.store_divergence(table).await;
+        } else if self.belongs_to_topic(&table.committed) {
             let shown = self.context.group.show_lag(&table.committed).await;
             self.may_have_stored_stop &= shown.is_err();
             self.warn_of_group(shown);

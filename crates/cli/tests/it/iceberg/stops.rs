@@ -164,6 +164,7 @@ fn table_past_the_log_end_stays_stopped_after_a_restart_although_it_lacks_the_pr
     lake.copy(1, cause);
     replace(&lake.metadata_file("orders"), "ottla.divergence", "another.property");
     lake.send("orders", "b c d");
+    lake.expect("adopt FILE orders", 2, "the log has been truncated");
     lake.copy(1, cause);
     assert_eq!(lake.values(), "a");
 
