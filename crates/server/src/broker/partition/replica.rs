@@ -292,13 +292,16 @@ impl Partition {
     /// The leader's sync of an abort marker is not enough, because this replica may be the next leader. The sync of a
     /// truncation would otherwise block the shard at the next append.
     pub(super) fn publish_need_for_sync(&self) -> bool {
-        let needs_sync = self.durability == Durability::Fsync
-            || self.log.has_unsynced_abort()
-            || self.log.has_unsynced_truncation();
+        let needs_sync = self.durability == Durability::Fsync || self.has_unsynced_removal();
         if needs_sync != self.handle.needs_sync_before_fetch() {
             self.handle.needs_sync_before_fetch.store(needs_sync, Ordering::Relaxed);
         }
         needs_sync
+    }
+
+    /// Returns whether a power failure could bring back records that were aborted or truncated.
+    fn has_unsynced_removal(&self) -> bool {
+        self.log.has_unsynced_abort() || self.log.has_unsynced_truncation()
     }
 
     /// Arranges for the written records to become durable. [`Self::synced`] follows.
@@ -315,11 +318,11 @@ impl Partition {
         }
     }
 
-    /// Requests a sync of unsynced records in fsync mode, and of an abort marker in any mode. The high watermark and a
-    /// mirror's stop depend on it even if no acknowledgement is pending.
+    /// Requests a sync of unsynced records in fsync mode, and of an abort marker or a truncation in any mode. The high
+    /// watermark and a mirror's steps depend on it even if no acknowledgement is pending.
     fn sync_if_durable(&self) {
         let is_unsynced = self.log.durable_offset() < self.log.log_end_offset();
-        if self.durability == Durability::Fsync && is_unsynced || self.log.has_unsynced_abort() {
+        if self.durability == Durability::Fsync && is_unsynced || self.has_unsynced_removal() {
             self.request_sync();
         }
     }

@@ -267,9 +267,9 @@ impl Partition {
     }
 
     /// Returns whether this replica leads in `epoch`, and any replica in the ISR could take over with the same log.
-    /// The abort markers must also be synced, because no coordinator would write them again.
+    /// Its abort markers and truncations must also be synced, because nothing would repeat them.
     pub fn is_replicated(&self, epoch: LeaderEpoch) -> bool {
-        !self.log.has_unsynced_abort()
+        !self.has_unsynced_removal()
             && matches!(&self.role, Role::Leads(leader) if leader.leader_epoch() == epoch && leader.is_replicated())
     }
 }
