@@ -18,7 +18,7 @@ use ottla_commit_log::{Disk, OpenMode, SimDisk, names};
 use ottla_model::TopicPartition;
 
 use super::configs::POWER_FAILURES;
-use super::copies::{Copy, SegmentFile};
+use super::copies::{Copy, SegmentFile, StoredBatch};
 use super::harms::{Harm, Mark, Replaced};
 use super::plan::Part;
 use super::state::Combined;
@@ -40,6 +40,8 @@ const DISK_FAILURES: [Part; 7] = [
     Part::FailedDir,
 ];
 const SECTOR_BYTES: u64 = 512;
+/// Linux fails the read of a whole page if one of its sectors is unreadable, so a broker tries nothing smaller.
+const PAGE_BYTES: u64 = 4096;
 /// The base offset, the length, the leader epoch and the format, which the checksum does not cover.
 const UNCHECKED_BYTES: u64 = 17;
 /// A change of these bytes of a base offset may keep it within its segment.
@@ -224,7 +226,7 @@ fn damage_batch(
     let bytes =
         if is_sector { sector(position, batches.last()?.positions.end) } else { position..position + 1 };
     let hit = Vec::from_iter(
-        batches.iter().filter(|it| it.positions.start < bytes.end && bytes.start < it.positions.end),
+        batches.iter().copied().filter(|it| it.positions.start < bytes.end && bytes.start < it.positions.end),
     );
     if is_compacted && LOW_OFFSET_BYTES.contains(&(bytes.end - 1 - hit.last()?.positions.start)) {
         return None;
@@ -240,9 +242,17 @@ fn damage_batch(
     let (position, end) = (bytes.start as usize, bytes.end as usize);
     let (damaged, original) =
         (disk.inspect(path).ok()?[position..end].to_vec(), segment.bytes[position..end].to_vec());
-    let offsets = hit.first()?.offsets.start..hit.last()?.offsets.end;
+    let lost = if kind == Kind::UnreadableSector { batches_of_page(segment, bytes.start) } else { hit };
+    let offsets = lost.first()?.offsets.start..lost.last()?.offsets.end;
     (damaged != original || kind == Kind::UnreadableSector)
         .then(|| (offsets, Mark::Bytes { path: path.clone(), position, damaged, original }))
+}
+
+/// Returns the batches that have a byte in the same page as `position`.
+fn batches_of_page(segment: &SegmentFile, position: u64) -> Vec<&StoredBatch> {
+    let start = position - position % PAGE_BYTES;
+    let is_in_page = |it: &&StoredBatch| it.positions.start < start + PAGE_BYTES && start < it.positions.end;
+    segment.batches.iter().filter(is_in_page).collect()
 }
 
 fn damage_index(disk: &SimDisk, segment: &Path, random: &mut Random) -> Option<String> {
