@@ -213,8 +213,10 @@ fn peers_that_are_no_brokers_are_named_as_such() {
     let silent = error_at(address);
     assert!(silent.contains("fetching metadata took longer than 300 ms; last failure: "), "{silent}");
     assert!(silent.contains("is this the port of a Kafka broker, or of an HTTP server?"), "{silent}");
-    drop(listener);
-    let unreachable = error_at(address);
+    // A socket that does not listen refuses connections, and keeps other tests' nodes from taking its port.
+    let closed = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    closed.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    let unreachable = error_at(closed.local_addr().unwrap().as_socket().unwrap());
     assert!(unreachable.contains("Connection refused"), "{unreachable}");
 }
 
