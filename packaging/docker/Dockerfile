@@ -1,6 +1,6 @@
 # Builds the image of `cargo xtask dist` without Rust on the host. In the root of the checkout:
 #
-#     docker build --file packaging/docker/Dockerfile --tag ottla:0.5.0 .
+#     docker build --file packaging/docker/Dockerfile --tag ottla:0.6.0 .
 FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static umoci
 RUN rustup component add llvm-tools

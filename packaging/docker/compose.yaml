@@ -5,7 +5,7 @@
 name: ottla
 
 x-node: &node
-  image: ottla:0.5.0
+  image: ottla:0.6.0
   # Build or load the image first.
   pull_policy: never
   stop_grace_period: 1m

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
   <artifactId>ottla-testing</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>A Kafka broker for each test: an extension of JUnit 5</name>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
