@@ -49,9 +49,21 @@ pub fn percent_decoded(text: &str) -> Cow<'_, str> {
     let (mut pieces, mut bytes) = (text.split('%'), Vec::with_capacity(text.len()));
     bytes.extend_from_slice(pieces.next().unwrap_or_default().as_bytes());
     for piece in pieces {
-        let byte = piece.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        // `from_str_radix` accepts a sign.
+        let digits = piece.get(..2).filter(|digits| !digits.starts_with('+'));
+        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         bytes.push(byte.unwrap_or(b'%'));
         bytes.extend_from_slice(&piece.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
     }
     Cow::Owned(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::percent_decoded;
+
+    #[test]
+    fn only_two_hexadecimal_digits_make_an_escape() {
+        assert_eq!(percent_decoded("a%2Fb%+1%2"), "a/b%+1%2");
+    }
 }
