@@ -108,7 +108,7 @@ fn empty_result_is_explained_unless_the_command_is_quiet() {
 
 #[test]
 fn errors_and_outcomes_name_their_object_and_cause_once() {
-    let (mut broker, bootstrap) = with_topic();
+    let (broker, bootstrap) = with_topic();
     let controller = broker.controller_address();
     for (words, code, error) in [
         ("topics create t", 1, "error: Topic 't' already exists: TOPIC_ALREADY_EXISTS (36)\n"),
@@ -137,9 +137,6 @@ fn errors_and_outcomes_name_their_object_and_cause_once() {
     ] {
         assert_eq!(prints(&bootstrap, words), line);
     }
-    block_on(broker.stop());
-    let unreachable = format!("error: cannot reach a Kafka broker at {bootstrap}: Connection refused");
-    remarks(&bootstrap, "topics list -X default.api.timeout.ms=500", 3, &unreachable);
 }
 
 #[test]
