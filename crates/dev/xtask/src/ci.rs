@@ -4,6 +4,7 @@
 //! tier takes much longer, so it continues and lists all failures at the end.
 
 mod cargo_users;
+mod panics;
 mod parts;
 
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use self::Section::{Faults, Kafka, Packages};
 use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
+use super::panics::run_tests;
 use crate::command::{self, cargo, run};
 use crate::prerequisite::Prerequisite::{self, Probe, Program};
 use crate::prerequisite::{
@@ -79,8 +80,12 @@ pub const PARTS: &[Part] = &[
     background(part("rustdoc", Both(Packages), &[], rustdoc)),
     background(part("other-codecs", Both(Kafka), &[], other_codecs)),
     background(part("simulator", Both(Faults), &[], sim::run_fresh_seeds)),
-    part("tests", Standard, &[LIMITS], || run(&mut tests())),
-    part("tests", Full(Faults), &[LIMITS], || run(tests().env("TOKIO_WORKER_THREADS", "8"))),
+    part("tests", Standard, &[LIMITS], || run_tests(tests())),
+    part("tests", Full(Faults), &[LIMITS], || {
+        let mut tests = tests();
+        tests.env("TOKIO_WORKER_THREADS", "8");
+        run_tests(tests)
+    }),
     part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
     part(
         "black-box-faults",
