@@ -4,24 +4,46 @@ use ottla_poll::until;
 
 use crate::commands::{file, json, produce, run};
 use crate::processes::{BROKERS, Cluster};
+use crate::stdout;
+
+/// Starts a controller and these brokers, each with the log directory `a<id>`, its own rack, and a common store.
+fn start(brokers: &[i32]) -> Cluster {
+    let nodes = [(1, "controller")].into_iter().chain(brokers.iter().map(|id| (*id, "broker")));
+    let mut cluster = Cluster::new("voters", &Vec::from_iter(nodes));
+    let store = cluster.path(1, "store");
+    std::fs::create_dir(&store).unwrap();
+    cluster.configure_brokers(&format!(
+        "log.cleaner.backoff.ms=20\nremote.storage.url=file://{}\nremote.replication.interval.ms=10\n\
+         remote.replication.object.min.bytes=1",
+        store.display()
+    ));
+    brokers.iter().for_each(|id| cluster.configure(*id, &format!("log.dirs=a{id}\nbroker.rack={id}")));
+    cluster.format();
+    cluster.start();
+    cluster
+}
+
+fn compact_during_outage(delete_retention_ms: i64, compacted: &str) -> Cluster {
+    let mut cluster = start(&BROKERS);
+    let options = format!("--assignment 4:5 --config delete.retention.ms={delete_retention_ms}");
+    compact_without_broker_5(&mut cluster, &options, compacted);
+    cluster
+}
 
 /// Deletes the key `a` and changes `b` while broker 5 is down, and waits until the leader's keys are `compacted`.
-fn compact_during_outage(delete_retention_ms: i64, compacted: &str) -> Cluster {
-    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
-    cluster.run("configs set broker default log.cleaner.backoff.ms=20");
+fn compact_without_broker_5(cluster: &mut Cluster, topic_options: &str, compacted: &str) {
     cluster.run(&format!(
-        "topics create c --assignment 4:5 --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
-         --config segment.ms=1 --config max.compaction.lag.ms=1 --config delete.retention.ms={delete_retention_ms}"
+        "topics create c --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
+         --config segment.ms=1 --config max.compaction.lag.ms=1 {topic_options}"
     ));
-    write(&cluster, "k", "\"the kept value\"");
-    write(&cluster, "a", "1");
+    write(cluster, "k", "\"the kept value\"");
+    write(cluster, "a", "1");
     assert!(cluster.stop(5));
-    [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(&cluster, key, value));
+    [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(cluster, key, value));
     until(|| {
-        write(&cluster, "z", "1");
-        keys(&cluster) == compacted
+        write(cluster, "z", "1");
+        keys(cluster) == compacted
     });
-    cluster
 }
 
 fn write(cluster: &Cluster, key: &str, value: &str) {
@@ -80,6 +102,58 @@ fn outdated_follower_stays_the_source_for_its_leaders_repair() {
     cluster.launch(&[5]);
     until(|| cluster.passes("cluster health") && cluster.log(4).contains("repaired a"));
     assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+}
+
+#[test]
+fn outdated_follower_waits_for_a_third_replica_if_its_leader_is_damaged() {
+    wait_for_a_third_replica(false);
+}
+
+#[test]
+fn outdated_follower_does_not_join_the_isr_with_downloaded_records() {
+    wait_for_a_third_replica(true);
+}
+
+/// Starts the outdated broker 5 while the leader is damaged, and the only other current copy is down.
+fn wait_for_a_third_replica(replicates_remotely: bool) {
+    let mut cluster = start(&[4, 5, 6]);
+    let options = "--assignment 4:5:6 --config delete.retention.ms=0 --config min.insync.replicas=2";
+    compact_without_broker_5(&mut cluster, options, "kb");
+    // The last batches that broker 5 lacks are not compacted, and only they can be in the store.
+    cluster.run(&format!(
+        "configs set topic c min.compaction.lag.ms=3600000 max.compaction.lag.ms=3600000 \
+         remote.replication.enable={replicates_remotely} --yes"
+    ));
+    until(|| {
+        write(&cluster, "z", "1");
+        !replicates_remotely || cluster.path(1, "store").join("_wal").exists()
+    });
+    (0..3).for_each(|_| write(&cluster, "z", "1"));
+    assert!(cluster.stop(6));
+    // Otherwise the leader would repair its batch from broker 5.
+    cluster.shell("sed -i 's/the kept value/the lost value/' a5/c-0/*.log");
+    until(|| {
+        // The broker keeps the file open, so change it in place.
+        cluster.shell(
+            "grep -Habo 'kept value' a4/c-0/*.log | while IFS=: read -r file position _; do \
+             printf lost | dd of=$file bs=1 seek=$position conv=notrunc; done",
+        );
+        !cluster.passes("scrub run c") && cluster.log(4).contains("found damage")
+    });
+
+    cluster.launch(&[5]);
+    let mut health = String::new();
+    until(|| {
+        health = stdout(&run(&cluster.bootstrap(), "cluster health")).to_owned();
+        health.contains("The copy has failed: broker 4 has no intact copy")
+    });
+    assert!(health.contains("it joins the ISR after it has copied the log again"), "{health}");
+    assert_eq!(cluster.partition("c")["isr"].to_string(), "[4]");
+
+    cluster.launch(&[6]);
+    until(|| cluster.passes("cluster health"));
+    assert!(cluster.stop(4) && cluster.stop(6));
+    assert_eq!(keys(&cluster), "kb");
 }
 
 #[test]

@@ -77,9 +77,11 @@ impl Attempt<'_> {
             Ok(listed) => listed,
             Err(status) => return Ok(Err(Failure::passing(status.cause.unwrap_or_default()))),
         };
+        // A replica that is out of sync may be about to return with a current copy.
+        let may_gain_source = sources.iter().any(|source| matches!(source, Source::OutOfSync(_)));
         sources.retain(|source| matches!(source, Source::InSync(_)));
 
-        let (mut causes, mut lacks_source) = (Vec::new(), !sources.is_empty());
+        let (mut causes, mut lacks_source) = (Vec::new(), !sources.is_empty() && !may_gain_source);
         for source in sources {
             match self.copy_from(repair, source).await? {
                 // In another epoch, the source may no longer be in sync, or this log may have diverged.

@@ -1,6 +1,9 @@
 //! The fetch of a follower that accepts references. For a topic with remote replication, it gets extents where there
 //! are some, and records elsewhere. While it is in the ISR, it gets nothing that has not been released.
 //!
+//! Outside the ISR of a compacted topic, it gets only records. It may have missed tombstones, and must then stay below
+//! the high watermark, which a download does not carry.
+//!
 //! The follower keeps fetching from the same offset while it downloads. With one download at a time, each record would
 //! also wait for the rest of the previous one, on the slower of two followers. Its session therefore remembers which
 //! extents it has been sent, until a request names the partition again.
@@ -144,6 +147,9 @@ impl Reader for ReferenceReader<'_> {
             return self.follower.read(partition, waiter, found);
         };
         let (offset, is_in_sync) = (Offset(request.fetch_offset), matches!(position, Position::InSync));
+        if !is_in_sync && handle.rules.load().compacted {
+            return self.follower.read(partition, waiter, found);
+        }
         let offer = self.offer(handle, &releases, offset, is_in_sync);
         if !is_in_sync || noted_by != Some((handle.slot, handle.leader_epoch())) {
             noted_by = Some(self.follower.push_progress(handle, request));
