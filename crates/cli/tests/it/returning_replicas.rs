@@ -36,8 +36,8 @@ fn compact_without_broker_5(cluster: &mut Cluster, topic_options: &str, compacte
         "topics create c --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0 \
          --config segment.ms=1 --config max.compaction.lag.ms=1 {topic_options}"
     ));
-    write(cluster, "k", "\"the kept value\"");
-    write(cluster, "a", "1");
+    write(cluster, "k", "\"the kept value\",\"timestamp\":1");
+    write(cluster, "a", "1,\"timestamp\":1");
     assert!(cluster.stop(5));
     [("a", "null"), ("b", "1"), ("b", "2")].iter().for_each(|(key, value)| write(cluster, key, value));
     until(|| {
@@ -80,6 +80,16 @@ fn follower_copies_its_old_log_again_after_it_was_removed_and_added() {
         cluster.run(&format!("reassign execute {}", plan.path().display()));
         ottla_poll::until_eq(replicas.to_owned(), || cluster.partition("c")["replicas"].to_string());
     }
+    return_and_lead(&mut cluster);
+    assert_eq!(keys(&cluster), "kb");
+}
+
+#[test]
+fn follower_copies_an_old_log_again_after_a_short_absence_with_an_unclean_shutdown() {
+    let mut cluster = compact_during_outage(0, "kb");
+    cluster.run("configs set topic c delete.retention.ms=3600000");
+    // To the broker, this looks like a power failure, which may have taken the tombstone from the end of its log.
+    cluster.shell("rm a5/.kafka_cleanshutdown");
     return_and_lead(&mut cluster);
     assert_eq!(keys(&cluster), "kb");
 }

@@ -53,6 +53,8 @@ pub struct Reconciler {
     failed_creations: HashSet<(Uuid, i32)>,
     /// Partitions whose log will be created when the disk has space, with the directory that may hold a part of it.
     postponed: BTreeMap<(Uuid, i32), Uuid>,
+    /// Whether the broker has reported an unclean shutdown, after which any log may lack committed records.
+    pub may_have_lost_records: bool,
 }
 
 /// A summary of loading the log directories.
@@ -96,6 +98,7 @@ impl Reconciler {
             futures: Vec::new(),
             failed_creations: HashSet::new(),
             postponed: BTreeMap::new(),
+            may_have_lost_records: false,
         }
     }
 
@@ -413,12 +416,14 @@ impl Reconciler {
         let dir = (dir.id, dir.sync.clone());
         let is_internal = internal_topics::is_internal(&name.topic);
         let (settings, owner) = (settings.clone(), Arc::clone(&shard));
-        let context = Arc::clone(&self.replica_context);
+        let (context, may_have_lost_records) =
+            (Arc::clone(&self.replica_context), self.may_have_lost_records);
         let handle = shard.run_blocking(move |state| {
             let slot = state.add(|slot| {
                 let mut partition =
                     Partition::new(log, topic_id, is_internal, settings.rules, (owner, slot), dir, context);
                 partition.is_new = is_new;
+                partition.absence.has_lost_records = may_have_lost_records && !is_new;
                 partition.set_settings(settings, clock::steady());
                 partition
             });

@@ -117,6 +117,7 @@ impl BrokerRole {
             registration.previous_epoch = BrokerEpoch::NONE;
             lifecycle.register(&registration).await?;
         }
+        broker.reconciler.lock().may_have_lost_records = registration.previous_epoch == BrokerEpoch::NONE;
         claims::write(&broker.log_dirs, lifecycle.epoch());
         let reporter = LogReporter::new(Arc::clone(&broker.context), Arc::clone(&broker.partitions));
         let publisher = BrokerPublisher { broker: Arc::clone(broker), reporter: Arc::clone(&reporter) };

@@ -153,7 +153,7 @@ pub struct Partition {
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
-    pub(super) absence: Absence,
+    pub absence: Absence,
     /// `unclean.leader.election.enable`
     pub(super) is_unclean: bool,
     /// Whether this follower has stopped, because the disk has no room for the records that it must keep aside.
