@@ -1,7 +1,7 @@
 //! A rolling upgrade from the last release to the binary under test, and a rolling downgrade, under the soak's
-//! [`workloads`] and [`features`] with their checks. Three nodes have a tier, a backup, schemas, fsync topics and
-//! [`waiting`] records, and three more mirror them. The writer of the [Iceberg tables](lake) changes its version after
-//! the nodes. No feature is in use that the last release lacks.
+//! [`workloads`] and [`features`] with their checks. Three nodes have a tier, a backup, schemas, fsync topics,
+//! [`waiting`] records, a share group in key order, and groups with [pauses and resets](resets). Three more nodes
+//! mirror them. The writer of the [Iceberg tables](lake) changes its version after the nodes.
 //!
 //! The last release formats the nodes. The active controller restarts last in both directions, so a controller of each
 //! version runs with brokers of the other. Every workload must advance in every partition after each restart. After
@@ -28,12 +28,12 @@ use crate::soak::reader::{self, Delay};
 use crate::soak::run::{Group, PARTITIONS, Phase, Run, Workload};
 use crate::soak::site::Site;
 use crate::soak::workloads::{self, EVENTS};
-use crate::soak::{lake, waiting};
+use crate::soak::{lake, resets, shares, waiting};
 
 pub const TESTS: &[Named] = &[("from_last_release_and_back", from_last_release_and_back)];
 
 fn from_last_release_and_back() -> Result<()> {
-    let (old, new) = (artifacts::release_0_4_binary()?, artifacts::ottla_binary()?.canonicalize()?);
+    let (old, new) = (artifacts::release_0_5_binary()?, artifacts::ottla_binary()?.canonicalize()?);
     ensure!(old != new, "{} is both the last release and the binary under test", old.display());
     let shape = Shape { binary: Some(old.clone()), ..workloads::shape(Implementation::Ottla)? };
     lake::install()?;
@@ -63,6 +63,8 @@ fn upgrade_and_downgrade(
     }
     features::start(source, destination, run)?;
     waiting::start(source, run)?;
+    shares::start_ordered(source, run)?;
+    resets::start(source, run)?;
     let writer = lake::start(source, store, run)?;
     workloads::start(run);
     await_progress(sites, run).context("before the upgrade")?;

@@ -25,6 +25,7 @@ remote.storage.cache.bytes=2097152
 remote.replication.object.min.bytes=1
 remote.replication.object.retention.ms=20000
 mirror.metadata.refresh.interval.ms=2000
+schema.registry.anonymous.writes=true
 ";
 
 /// A kind of work that a feature does.
