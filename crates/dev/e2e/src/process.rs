@@ -58,7 +58,8 @@ pub fn spawn(command: Command) -> Result<Child> {
 
 /// Runs a command made by [`bound`] to its end and returns what it printed; kills it after `limit`.
 pub fn output(mut command: Command, limit: Duration) -> Result<Output> {
-    let what = format!("{command:?}");
+    // The environment is left out, because a long `PATH` would displace the arguments.
+    let what = format!("{:?} {:?}", command.get_program(), command.get_args().collect::<Vec<_>>());
     command.stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = spawn(command)?;
