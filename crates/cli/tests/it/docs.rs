@@ -12,19 +12,19 @@ fn root() -> PathBuf {
 }
 
 #[test]
-fn readme_installs_the_command_and_passes_a_record_through_a_node() {
+fn readme_shows_the_real_output_of_its_example() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let (first_screen, _) = readme.split_once("\n## Not supported\n").unwrap();
-    let commands = first_screen.lines().filter_map(|line| line.strip_prefix("    "));
-    let mut commands = commands.skip_while(|line| !line.starts_with("cargo install ")).peekable();
-    assert!(commands.peek().is_some_and(|install| install.contains("--path crates/cli")));
-    let steps: Vec<_> =
-        commands.filter(|line| line.contains("ottla produce ") || line.contains("ottla consume ")).collect();
+    let (_, example) = readme.split_once("\n```console\n$ ").unwrap();
+    let (example, _) = example.split_once("\n```").unwrap();
     let (broker, home) = (broker(), Home::new());
-    let output =
-        home.shell(&steps.join(" && ")).env("OTTLA_BOOTSTRAP", broker.bootstrap_servers()).output().unwrap();
-    assert_eq!(stdout(&output), "hello\n", "{output:?}");
-    assert!(first_screen.contains("ottla dev"));
+    for step in example.split("\n$ ") {
+        let (command, shown) = step.split_once('\n').unwrap();
+        let output = home.shell(command).env("OTTLA_BOOTSTRAP", broker.bootstrap_servers()).output().unwrap();
+        // Only a terminal gets the producer's note.
+        let lines = Vec::from_iter(shown.lines().filter(|line| !line.starts_with("note: ")));
+        assert_eq!(Vec::from_iter(stdout(&output).lines()), lines, "{command}: {output:?}");
+        assert!(output.status.success(), "{command}: {output:?}");
+    }
 }
 
 #[test]
