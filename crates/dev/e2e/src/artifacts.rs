@@ -351,9 +351,11 @@ fn node_project(name: &str, source: &str, programs: &[&str], npm_options: &[&str
         }
         let mut npm = Command::new("npm");
         npm.current_dir(dir).args(["ci", "--no-audit", "--no-fund", "--loglevel=error"]).args(npm_options);
-        // The headers that came with node, where it has brought them: else npm fetches them.
-        if Path::new("/usr/include/node/node.h").is_file() {
-            npm.env("npm_config_nodedir", "/usr");
+        // Without local headers, npm downloads them. Those in /usr may belong to another version of node.
+        let node = Command::new("node").args(["--print", "process.execPath"]).output().context("run node")?;
+        let node = PathBuf::from(String::from_utf8_lossy(&node.stdout).trim_end());
+        if let Some(prefix) = node.ancestors().nth(2).filter(|it| it.join("include/node/node.h").is_file()) {
+            npm.env("npm_config_nodedir", prefix);
         }
         run(&mut npm)
     })
