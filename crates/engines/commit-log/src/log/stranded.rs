@@ -12,7 +12,7 @@ use crate::damage::Proof;
 use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError};
 use crate::listing::format::ListedLog;
-use crate::names::{self, offset_file};
+use crate::names::{self, offset_file, parse_offset_file};
 use crate::scan::Walk;
 use crate::segment::{Segment, SegmentSizes};
 
@@ -34,8 +34,14 @@ impl Loader {
     /// With those segments the replica could win an election, although it lacks the leader epochs that a repair of its
     /// gap needs.
     pub(super) fn set_aside_stranded_segments(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
-        // A log that was created just before the crash has no entry.
-        if self.options.is_only_replica || self.listed.is_some() && !self.comparison.is_exact {
+        let is_stranded = |base_offset| self.comparison.stranded().any(|it| it == base_offset);
+        let has_other_batches = entries.iter().filter(|it| it.len > 0).any(|it| {
+            parse_offset_file(&it.name, names::LOG).is_some_and(|base_offset| !is_stranded(base_offset))
+        });
+        // Without an exact entry, another program may have made these segments a part of a longer log. A log that was
+        // created just before the crash has no entry.
+        let may_be_continued = self.listed.is_some() && !self.comparison.is_exact && has_other_batches;
+        if self.options.is_only_replica || may_be_continued {
             return Ok(false);
         }
         let is_new =

@@ -124,6 +124,18 @@ fn entries_of_an_unlisted_replica_do_not_raise_its_log_start_offset() {
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset::ZERO));
 }
 
+#[test]
+fn entries_of_a_lost_replica_do_not_raise_its_log_start_offset_after_an_interrupted_start() {
+    let (disk, _) = crashed(&[Small(0), Checkpoint(0), Small(0), Commit]);
+    disk.remove_dir(&Path::new(DIR).join("t-0")).unwrap();
+    // Another process has registered since the listing was written, so the listing is not exact.
+    let dir = open(&disk, DIR, 5);
+    dir.create_replacements(&[(tp(), TOPIC_ID)]).unwrap();
+    let log = load_dir(&dir, &config()).logs.remove(0);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset::ZERO));
+    assert_eq!((log.is_replacement(), dir.kept_files().len()), (true, 1));
+}
+
 /// The broker replaces the lost directory by a gap, which the entries must not pass for an operator's restored files.
 #[test]
 fn entries_of_a_lost_log_that_was_never_listed_follow_its_loss() {
