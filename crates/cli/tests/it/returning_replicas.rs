@@ -54,6 +54,14 @@ fn keys(cluster: &Cluster) -> String {
     cluster.run("consume c --until-end -f %k").trim_end_matches('z').to_owned()
 }
 
+/// Damages the kept value on broker 4, which has the file open.
+fn damage_in_place(cluster: &Cluster) {
+    cluster.shell(
+        "grep -Habo 'kept value' a4/c-0/*.log | while IFS=: read -r file position _; do \
+         printf lost | dd of=$file bs=1 seek=$position conv=notrunc; done",
+    );
+}
+
 /// Starts broker 5, and makes it the leader once it is in sync.
 fn return_and_lead(cluster: &mut Cluster) {
     cluster.launch(&[5]);
@@ -143,11 +151,7 @@ fn wait_for_a_third_replica(replicates_remotely: bool) {
     // Otherwise the leader would repair its batch from broker 5.
     cluster.shell("sed -i 's/the kept value/the lost value/' a5/c-0/*.log");
     until(|| {
-        // The broker keeps the file open, so change it in place.
-        cluster.shell(
-            "grep -Habo 'kept value' a4/c-0/*.log | while IFS=: read -r file position _; do \
-             printf lost | dd of=$file bs=1 seek=$position conv=notrunc; done",
-        );
+        damage_in_place(&cluster);
         !cluster.passes("scrub run c") && cluster.log(4).contains("found damage")
     });
 
@@ -164,6 +168,37 @@ fn wait_for_a_third_replica(replicates_remotely: bool) {
     until(|| cluster.passes("cluster health"));
     assert!(cluster.stop(4) && cluster.stop(6));
     assert_eq!(keys(&cluster), "kb");
+}
+
+#[test]
+fn leader_repairs_a_compacted_range_from_a_follower_whose_retention_has_deleted_more() {
+    let mut cluster = start(&BROKERS);
+    cluster
+        .run("topics create c --assignment 4:5 --config cleanup.policy=compact,delete --config segment.ms=1");
+    // Only the leader compacts, and only the follower deletes the first record.
+    assert!(cluster.stop(5) && cluster.stop(4));
+    cluster.configure(4, "log.retention.ms=-1\nlog.cleaner.min.cleanable.ratio=0");
+    cluster.configure(5, "log.retention.check.interval.ms=20\nlog.cleaner.enable=false");
+    cluster.launch(&BROKERS);
+    cluster.await_brokers();
+    until(|| cluster.passes("cluster health") && cluster.passes("elect preferred c"));
+    write(&cluster, "old", "1,\"timestamp\":1");
+    let batch = "{\"key\":\"a\",\"value\":1}\n{\"key\":\"k\",\"value\":\"the kept value\"}\n";
+    produce(&cluster.bootstrap(), "produce c --json -X linger.ms=60000", batch);
+    write(&cluster, "a", "2");
+    until(|| {
+        write(&cluster, "z", "1");
+        keys(&cluster) == "oldka" && cluster.log(5).contains("deleted segments")
+    });
+
+    until(|| {
+        damage_in_place(&cluster);
+        run(&cluster.bootstrap(), "scrub run c");
+        cluster.log(4).contains("found damage")
+    });
+    until(|| ["repaired a", "records are lost"].iter().any(|it| cluster.log(4).contains(it)));
+    assert!(!cluster.log(4).contains("records are lost"));
+    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
 }
 
 #[test]

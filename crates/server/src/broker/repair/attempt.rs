@@ -1,6 +1,7 @@
 //! One attempt at one segment. It carries out the choices for each damaged range, and records the result in the log.
 
 mod refresh;
+mod retained;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -285,8 +286,13 @@ impl<'a> Attempt<'a> {
             (repair.is_compacted(damage), self.handle.rules.load().compacted);
         let range = DamagedRange { offsets: damage.offsets.clone(), kind, is_compacted, is_compacted_topic };
         let (mut choices, mut choice) = RangeRepair::new(range, sources, self.consent.cloned());
-        let mut last = None;
+        let (mut last, mut incomplete) = (None, Vec::new());
         loop {
+            if choice == Choice::Fill(Rule::Salvage)
+                && let Some(source) = self.copy_retained_prefix(repair, damage, &incomplete).await?
+            {
+                return Ok(RangeOutcome::Replaced(source));
+            }
             let outcome = match choice {
                 Choice::Fill(rule) => {
                     let (outcome, _) = self
@@ -309,10 +315,15 @@ impl<'a> Attempt<'a> {
                     repair.patch(damage, Holes::AsStored);
                     return Ok(RangeOutcome::Patched(RepairMethod::Splice, vec![source]));
                 }
-                Choice::CopyPrefix(source) => match self.copy_prefix(repair, damage, source).await? {
-                    Ok(()) => return Ok(RangeOutcome::Replaced(source)),
-                    Err(outcome) => outcome,
-                },
+                Choice::CopyPrefix(source) => {
+                    match self.copy_prefix(repair, damage, (source, Offset::ZERO)).await? {
+                        Ok(()) => return Ok(RangeOutcome::Replaced(source)),
+                        Err(outcome) => {
+                            incomplete.push(source);
+                            outcome
+                        }
+                    }
+                }
                 choice => {
                     let last = last.expect("invariant: the first choice is a fill");
                     return self.conclude(repair, damage, choice, last, choices.is_compacted());
@@ -402,21 +413,21 @@ impl<'a> Attempt<'a> {
         Ok(is_same && status.missing != [damage.offsets.clone()])
     }
 
-    /// Copies the log from its start to the first segment after both the damage and the compacted part.
+    /// Copies the log from `start` to the first segment after both the damage and the compacted part.
     async fn copy_prefix(
         &mut self,
         repair: &mut Repair,
         damage: &Damage,
-        source: Source,
+        (source, start): (Source, Offset),
     ) -> Result<Result<(), FillOutcome>, StorageError> {
-        if let Some(outcome) = self.blocked_copy(source).await {
+        if let Some(outcome) = self.blocked_copy(source, start).await {
             return Ok(Err(outcome));
         }
         let view = self.handle.view();
         let end = run_long_here(|| {
             close_segments_below(self.handle, view.known_gaps().compacted_end.max(damage.offsets.end))
         })?;
-        let offsets = view.segment_sizes()[0].0..end;
+        let offsets = view.segment_sizes()[0].0.max(start)..end;
         let outcome = self.copy(offsets, source, Target::Repair(repair, damage)).await?;
         Ok(outcome.is_intact(source).then(|| repair.replace_prefix(end)).ok_or(outcome))
     }
@@ -451,11 +462,11 @@ impl<'a> Attempt<'a> {
         Ok(outcome)
     }
 
-    /// Checks whether a copy from `source` would fail again at the offset where the last copy failed. If so, returns
-    /// the outcome of that failure.
-    async fn blocked_copy(&mut self, source: Source) -> Option<FillOutcome> {
+    /// Checks whether a copy that begins at `start` would fail again where the last copy from `source` failed. If so,
+    /// returns the outcome of that failure.
+    async fn blocked_copy(&mut self, source: Source, start: Offset) -> Option<FillOutcome> {
         let offset = *self.blockers.get(&(self.handle.topic_id, self.handle.name.partition, source))?;
-        if offset < self.handle.log_start_offset() {
+        if offset < start.max(self.handle.log_start_offset()) {
             return None;
         }
         let reply = self.sources.read(source, (offset, offset + 1), Rule::Copy).await.err()?;

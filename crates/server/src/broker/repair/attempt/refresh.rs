@@ -107,7 +107,8 @@ impl Attempt<'_> {
     ) -> Result<Result<(), Failure>, StorageError> {
         // Skip the copy if the source still lacks the offset at which the last copy from it failed. A failure that was
         // caused only by the log start offset advancing during that copy does not rule the source out.
-        let is_blocked = self.blocked_copy(source).await.is_some_and(|it| !it.incomplete.is_empty());
+        let is_blocked =
+            self.blocked_copy(source, Offset::ZERO).await.is_some_and(|it| !it.incomplete.is_empty());
         if !is_blocked {
             let end = run_long_here(|| close_segments_below(self.handle, Offset::MAX))?;
             let offsets = self.handle.view().segment_sizes()[0].0..end;

@@ -1,0 +1,74 @@
+//! The copy of a compacted prefix from an in-sync replica whose log starts later than this one.
+//!
+//! Each replica applies retention to its own segments, so a follower often starts later than its leader. The copy drops
+//! the local records before that start. It is therefore the last resort, and retention must allow their deletion.
+
+use ottla_commit_log::{Damage, Repair, StorageError};
+use ottla_model::{Millis, Offset};
+use ottla_record::Batches;
+use ottla_replication::repair::{Reply, Rule, Source};
+use ottla_runtime::clock;
+use ottla_runtime::loops::run_long_here;
+use tracing::info;
+
+use super::Attempt;
+
+const READ_BYTES: usize = 1 << 20;
+
+impl Attempt<'_> {
+    /// Tries the `sources` from which no whole copy could be made, and returns the one that has supplied the prefix.
+    pub(super) async fn copy_retained_prefix(
+        &mut self,
+        repair: &mut Repair,
+        damage: &Damage,
+        sources: &[Source],
+    ) -> Result<Option<Source>, StorageError> {
+        let offsets = (self.handle.log_start_offset(), damage.offsets.end);
+        for &source in sources.iter().filter(|_| offsets.0 < damage.offsets.start) {
+            if let Err(Reply::Outside { until }) = self.sources.read(source, offsets, Rule::Copy).await
+                && until <= damage.offsets.start
+                && self.may_delete_below(until).await
+                && self.copy_prefix(repair, damage, (source, until)).await?.is_ok()
+            {
+                info!(partition = %self.handle.name, %source, offset = %until,
+                    "the repair leaves out the records before the source's log start offset, which retention has deleted");
+                return Ok(Some(source));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the topic's retention explains that another replica has deleted the records below `end`.
+    async fn may_delete_below(&self, end: Offset) -> bool {
+        let retention = self.handle.run(|partition| {
+            let config = partition.log.config();
+            Ok(config.cleanup_delete.then_some((config.retention_bytes, config.retention_ms)))
+        });
+        match retention.await {
+            // The sizes of compacted replicas differ, so this one's says nothing about the other's.
+            Ok(Some((0.., _))) => true,
+            Ok(Some((_, ms @ 0..))) => run_long_here(|| self.is_older(end, clock::now() + -ms)),
+            _ => false,
+        }
+    }
+
+    /// Returns whether all records below `end` are known to be from before `time`.
+    fn is_older(&self, end: Offset, time: Millis) -> bool {
+        let mut offset = self.handle.log_start_offset();
+        while offset < end {
+            let (from, Ok(bytes)) = (offset, self.handle.read_bytes(offset, READ_BYTES)) else {
+                return false;
+            };
+            for batch in Batches::new(bytes).map_while(Result::ok) {
+                if batch.header.base_offset < end && batch.header.max_timestamp >= time {
+                    return false;
+                }
+                offset = batch.header.next_offset();
+            }
+            if offset <= from {
+                return false;
+            }
+        }
+        true
+    }
+}
