@@ -69,11 +69,14 @@ impl Absence {
             *self = Self { departure: self.departure, ..Self::default() };
             return false;
         }
-        let departure = self.departure.filter(|_| !self.has_lost_records);
         let may_copy_again = self.marks <= REPEATED_COPIES_MAX;
         let has_recent_copy = self.copy_began.is_some_and(|began| steady - began < limit_ms);
-        let was_absent_long =
-            || departure.or_else(last_written).is_none_or(|since| (now - since).abs() >= limit_ms);
+        let is_long_ago = |since: Millis| (now - since).abs() >= limit_ms;
+        let trusts_departure = self.departure.is_some() && !self.has_lost_records;
+        let was_absent_long = || {
+            self.departure.is_some_and(is_long_ago)
+                || !trusts_departure && last_written().is_none_or(is_long_ago)
+        };
         let is_outdated = response.is_thinned && may_copy_again && !has_recent_copy && was_absent_long();
         if is_outdated {
             self.marks += 1;
@@ -127,6 +130,13 @@ mod tests {
         let mut absence =
             Absence { departure: Some(Millis(1999)), has_lost_records: true, ..Absence::default() };
         assert!(absence.step(THINNED, || Some(Millis(0)), (Millis(2000), Monotonic(0))));
+    }
+
+    #[test]
+    fn early_departure_counts_even_if_a_record_is_dated_later() {
+        let mut absence =
+            Absence { departure: Some(Millis(0)), has_lost_records: true, ..Absence::default() };
+        assert!(absence.step(THINNED, || Some(Millis(1999)), (Millis(2000), Monotonic(0))));
     }
 
     #[test]
