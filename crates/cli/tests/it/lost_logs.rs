@@ -124,8 +124,8 @@ fn disks_that_are_replaced_one_after_another_need_no_command() {
     assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "0=x");
 }
 
-#[test]
-fn tiered_only_replicas_wait_for_one_command_after_their_disk_was_replaced() {
+/// Starts a cluster whose brokers have an object store.
+fn cluster_with_store() -> Cluster {
     let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
     assert!(cluster.stop(5) && cluster.stop(4) && cluster.stop(1));
     cluster.shell("mkdir tier");
@@ -137,6 +137,30 @@ fn tiered_only_replicas_wait_for_one_command_after_their_disk_was_replaced() {
         cluster.path(1, "log").with_file_name("tier").display()
     ));
     cluster.start();
+    cluster
+}
+
+#[test]
+fn shorter_tiered_log_waits_for_an_operator_after_the_last_log_in_sync_was_removed() {
+    let mut cluster = cluster_with_store();
+    cluster.run("topics create tiered --assignment 4:5 --config remote.storage.enable=true");
+    produce(&cluster.bootstrap(), "produce tiered", "replicated\n");
+    await_health(&cluster);
+    assert!(cluster.stop(5));
+    produce(&cluster.bootstrap(), "produce tiered", "lost\n");
+    assert!(cluster.stop(4));
+    cluster.shell("rm -r a4/tiered-0");
+    start_with_new_disks(&mut cluster, &[], &BROKERS);
+    // The election for `t` shows that the controller has the reports of both brokers.
+    until(|| has_leader(&cluster));
+    await_problem(&cluster, "committed records of tiered-0 may be lost with the logs on broker 4");
+    cluster.run("elect unclean --all --yes");
+    assert_eq!(cluster.run("consume tiered --until-end -f %o=%s"), "0=replicated");
+}
+
+#[test]
+fn tiered_only_replicas_wait_for_one_command_after_their_disk_was_replaced() {
+    let mut cluster = cluster_with_store();
     let topics = ["first", "second", "unclean"];
     for topic in topics {
         let options = format!(

@@ -121,10 +121,13 @@ impl LogReports {
         self.get(key, replica).is_some_and(|report| report.lost_end > report.end)
     }
 
-    /// Returns whether `leader` would use offsets again at which a replica has lost committed records. A log with
-    /// batches continues after those that it has lost itself.
-    pub fn reuses_offsets(&self, key: PartitionKey, leader: NodeId) -> bool {
-        let next = self.get(key, leader).map(|it| it.end.max(it.last_epoch.map_or(it.end, |_| it.lost_end)));
+    /// Returns whether `leader` would use offsets again at which a replica has lost committed records. A log that
+    /// has batches or is tiered continues after those that it has lost itself.
+    pub fn reuses_offsets(&self, key: PartitionKey, leader: NodeId, is_tiered: bool) -> bool {
+        let next = self.get(key, leader).map(|it| match is_tiered || it.last_epoch.is_some() {
+            true => it.end.max(it.lost_end),
+            false => it.end,
+        });
         self.of(key).any(|report| next.is_some_and(|next| next < report.lost_end))
     }
 }

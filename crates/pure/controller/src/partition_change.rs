@@ -326,8 +326,8 @@ impl<'a> PartitionChange<'a> {
     fn needs_consent(&self, leader: NodeId) -> bool {
         let (reports, key) = (self.state.reports, (self.topic_id, self.index));
         let is_complete = self.replicas.iter().all(|id| reports.get(key, *id).is_some());
-        let reuses_offsets =
-            (is_complete || !reports.has_lost_records(key, leader)) && reports.reuses_offsets(key, leader);
+        let reuses_offsets = (is_complete || !reports.has_lost_records(key, leader))
+            && reports.reuses_offsets(key, leader, self.state.is_tiered(self.topic));
         matches!(self.election, Election::BestLog(_)) && (reuses_offsets || self.has_lost_eligible_logs())
     }
 

@@ -145,6 +145,12 @@ impl State<'_> {
         self.layers().of_topic(&own).get(topic_key!("unclean.leader.election.enable"))
     }
 
+    /// Returns whether a topic has `remote.storage.enable=true`.
+    pub fn is_tiered(&self, topic: &str) -> bool {
+        let own = self.image.configs.topic(topic);
+        self.layers().of_topic(&own).get(topic_key!("remote.storage.enable"))
+    }
+
     /// The in-sync replicas a partition needs, never more than it has replicas.
     pub fn effective_min_isr(&self, topic: &str, replicas: usize) -> usize {
         let own = self.image.configs.topic(topic);

@@ -101,9 +101,7 @@ impl LogReporter {
         let end = impossible.map_or(end, |entry| entry.start_offset.min(end));
         // The latest epoch of a former leader may have no batch.
         let last_epoch = epochs.epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
-        // Any leader of a tiered log continues after its lost end.
-        let lost_end = handle.view().lost_end().filter(|_| !handle.view().is_tiered());
-        let known_end = lost_end.map_or(0, |lost| lost.end.0);
+        let known_end = handle.view().lost_end().map_or(0, |lost| lost.end.0);
         let (last_epoch, lost_end_offset) = match handle.view().is_replacement() {
             true if last_epoch.is_some() => (last_epoch.0, UNKNOWN_END),
             true => (REPLACEMENT_EPOCH, known_end),
