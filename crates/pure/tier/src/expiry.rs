@@ -60,7 +60,8 @@ pub enum Garbage {
     /// The catalog has the start of its deletion.
     DeletionStarted,
     BelowLogStart,
-    /// It is an unfinished copy, and finished ones have its offsets.
+    /// It is an unfinished copy, and finished ones have its offsets. The leader deletes it only if the store lacks one
+    /// of its objects.
     Superseded,
     /// An unclean election has left it, and the log start offset or `retention.ms` has passed it.
     Diverged,

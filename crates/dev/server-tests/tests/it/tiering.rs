@@ -7,6 +7,7 @@ mod metadata;
 mod ownership;
 mod returns;
 mod transfers;
+mod unfinished;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use futures_util::future::try_join;
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
 use ottla_metadata::topic_key;
-use ottla_model::{ErrorCode, LeaderEpoch};
-use ottla_store::StoreError;
-use ottla_tier::{PartitionId, RemoteSegment, SegmentObject, SegmentState};
+use ottla_model::{ErrorCode, LeaderEpoch, Uuid};
+use ottla_store::{StoreError, StoreErrorKind};
+use ottla_tier::{Garbage, PartitionId, RemoteSegment, SegmentObject, SegmentState};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::shared::{CurrentImage, Shared, TierError};
@@ -23,14 +24,62 @@ const DELETIONS_PER_BATCH: usize = 64;
 /// Why segments are deleted.
 #[derive(Clone, Copy)]
 pub enum Reason<'a> {
-    /// They are [garbage](ottla_tier::Garbage) for the leader of this epoch.
-    Garbage(&'a PartitionHandle, LeaderEpoch),
+    /// They are [`Garbage`] for the leader of this epoch.
+    Garbage(&'a PartitionHandle, LeaderEpoch, &'a KeptCopies),
     /// The topic has `remote.log.delete.on.disable`, and is no longer tiered.
     TierDisabled(&'a PartitionHandle, CurrentImage),
     TopicDeleted(CurrentImage),
     /// This broker has begun the copies and given them up. Either it has never tried to record them as finished, or it
     /// has read that they are being deleted.
     Abandoned,
+}
+
+/// The [superseded](Garbage::Superseded) copies of one partition that may be complete in the store.
+///
+/// They stay until the log start offset passes them. A rebuild may be listing such a copy. Or a former leader of the
+/// metadata has the record that finishes it, and an unclean election would make the catalog list a deleted segment.
+#[derive(Default)]
+pub struct KeptCopies(Mutex<BTreeSet<Uuid>>);
+
+impl KeptCopies {
+    /// Returns the garbage of `snapshot` without these copies, and forgets those that are no longer superseded.
+    pub fn other_garbage(&self, snapshot: &Snapshot) -> Vec<Arc<RemoteSegment>> {
+        let garbage = snapshot.facts().garbage(&snapshot.listed.segments);
+        let mut kept = self.0.lock();
+        let (still_kept, others): (Vec<_>, Vec<_>) =
+            garbage.into_iter().partition(|(it, why)| *why == Garbage::Superseded && kept.contains(&it.id));
+        *kept = still_kept.iter().map(|(segment, _)| segment.id).collect();
+        others.into_iter().map(|(segment, _)| segment).collect()
+    }
+
+    /// Looks up the unfinished copies among `segments`. Returns the ids of the incomplete ones, and keeps the others.
+    async fn find_incomplete(
+        &self,
+        shared: &Shared,
+        segments: &[Arc<RemoteSegment>],
+    ) -> Result<BTreeSet<Uuid>, TierError> {
+        let mut incomplete = BTreeSet::new();
+        for segment in segments {
+            if shared.metadata.state(segment) != Some(SegmentState::CopyStarted) {
+                continue;
+            }
+            let may_be_complete = match shared.storage.has(segment).await {
+                // The object may be archived. S3 also denies a missing key to a caller that may not list.
+                Err(error) if error.kind == StoreErrorKind::Denied => true,
+                found => found?,
+            };
+            if may_be_complete {
+                self.0.lock().insert(segment.id);
+            } else {
+                incomplete.insert(segment.id);
+            }
+        }
+        if !incomplete.is_empty() {
+            // Confirm the store again, because a vanished mount would make every copy look incomplete.
+            shared.ownership.confirm().await?;
+        }
+        Ok(incomplete)
+    }
 }
 
 /// Deletes those segments of one partition for which `reason` holds, in order, and records each step.
@@ -52,7 +101,9 @@ pub async fn delete(
         shared.metadata.advance(&batch, SegmentState::DeleteFinished).await?;
         if let Some((first, last)) = batch.first().zip(batch.last()) {
             let cause = match reason {
-                Reason::Garbage(..) => "they are below the log start offset, or no part of the leader's log",
+                Reason::Garbage(..) => {
+                    "they are incomplete, below the log start offset, or no part of the leader's log"
+                }
                 Reason::TierDisabled(..) => "of remote.log.delete.on.disable",
                 Reason::TopicDeleted(_) => "their topic is deleted",
                 Reason::Abandoned => "their copies were not finished",
@@ -73,12 +124,14 @@ async fn verified(
 ) -> Result<Vec<Arc<RemoteSegment>>, TierError> {
     let mut segments = segments.to_vec();
     match reason {
-        Reason::Garbage(handle, epoch) => {
+        Reason::Garbage(handle, epoch, kept) => {
+            let incomplete = kept.find_incomplete(shared, &segments).await?;
             let snapshot = Snapshot::take(shared, handle).await?;
             if snapshot.deleting_epoch() != Some(epoch) {
                 return Err(ErrorCode::NotLeaderOrFollower.into());
             }
-            let garbage = snapshot.facts().garbage(&snapshot.listed.segments);
+            let mut garbage = snapshot.facts().garbage(&snapshot.listed.segments);
+            garbage.retain(|(it, why)| *why != Garbage::Superseded || incomplete.contains(&it.id));
             let garbage: BTreeSet<_> = garbage.iter().map(|(segment, _)| segment.id).collect();
             segments.retain(|it| garbage.contains(&it.id));
         }

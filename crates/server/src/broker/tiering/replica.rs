@@ -28,7 +28,7 @@ use tracing::info;
 use self::copier::Copier;
 use self::release::Release;
 use self::restart::Restarts;
-use super::deletion::{self, Reason, is_tier_disabled};
+use super::deletion::{self, KeptCopies, Reason, is_tier_disabled};
 use super::failures::{Failures, PAUSE};
 use super::log_start;
 use super::missing::{Listing, MissingSegments};
@@ -53,6 +53,7 @@ pub struct TieredReplica {
     rounds: Failures,
     copies: Activity,
     deletions: Activity,
+    kept: KeptCopies,
     deletion_backlog: AtomicUsize,
     /// See [`TierStatus::untiered_ms_max`]. It is negative for none.
     untiered_ms_max: AtomicI64,
@@ -99,6 +100,7 @@ impl TieredReplica {
             rounds: Failures::default(),
             copies: Activity::default(),
             deletions: Activity::default(),
+            kept: KeptCopies::default(),
             deletion_backlog: AtomicUsize::default(),
             untiered_ms_max: AtomicI64::new(-1),
             has_ended: AtomicBool::default(),
@@ -269,9 +271,7 @@ impl TieredReplica {
 
     fn plan_activities(&self, shared: &Shared, snapshot: &Snapshot) {
         let is_leader = snapshot.local.leader_epoch.is_some();
-        let backlog = snapshot
-            .deleting_epoch()
-            .map_or(0, |_| snapshot.facts().garbage(&snapshot.listed.segments).len());
+        let backlog = snapshot.deleting_epoch().map_or(0, |_| self.kept.other_garbage(snapshot).len());
         self.deletion_backlog.store(backlog, Ordering::Relaxed);
         let lag_ms = self.copy_lag(shared).filter(|_| is_leader).and_then(|lag| match lag {
             CopyLag { ms: None, bytes: None | Some(0) } => Some(0),
@@ -392,12 +392,10 @@ impl TieredReplica {
         }
         let snapshot = self.refresh(shared).await?;
         let epoch = snapshot.deleting_epoch().unwrap_or(LeaderEpoch::NONE);
-        let garbage =
-            if epoch.is_some() { snapshot.facts().garbage(&snapshot.listed.segments) } else { Vec::new() };
+        let garbage = if epoch.is_some() { self.kept.other_garbage(&snapshot) } else { Vec::new() };
         self.deletion_backlog.store(garbage.len(), Ordering::Relaxed);
-        let segments: Vec<_> =
-            garbage.into_iter().take(DELETIONS_PER_STEP).map(|(segment, _)| segment).collect();
-        deletion::delete(shared, &segments, Reason::Garbage(&self.handle, epoch)).await?;
+        let segments: Vec<_> = garbage.into_iter().take(DELETIONS_PER_STEP).collect();
+        deletion::delete(shared, &segments, Reason::Garbage(&self.handle, epoch, &self.kept)).await?;
         Ok(!segments.is_empty())
     }
 

@@ -1,4 +1,4 @@
-//! The final check of the bucket. It must have exactly the objects of the finished copies that belong to an existing
+//! The final check of the bucket. It must have exactly the objects of the complete copies that belong to an existing
 //! topic, and that neither the log start offset nor the retention has passed.
 //!
 //! That excludes deleted topics, expired segments, abandoned copies, probes and the objects of remote replication.
@@ -42,7 +42,7 @@ pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
         let mut found: BTreeSet<_> = bucket.keys("")?.into_iter().collect();
         found.retain(|key| !key.starts_with(lake::PREFIX));
         for tier in &mut tiers {
-            needed.extend(tier.needed_keys(expired_ms)?);
+            needed.extend(tier.needed_keys(expired_ms, &found)?);
             for (name, expected) in [("_cluster-", 1..=1), ("_lease-", LEASES), ("_backup/", BACKUP_OBJECTS)]
             {
                 let (prefix, before) = (format!("{}{name}", tier.prefix), found.len());
@@ -88,17 +88,19 @@ impl Tier {
     }
 
     /// Returns the keys that must exist. The tiered topic's segments expire if they have no record after `expired_ms`.
-    fn needed_keys(&mut self, expired_ms: i64) -> Result<Vec<String>> {
+    fn needed_keys(&mut self, expired_ms: i64, found: &BTreeSet<String>) -> Result<Vec<String>> {
         self.read_to_end()?;
         let (metadata, mut keys) = (self.admin.metadata()?, Vec::new());
         for (id, topic) in
             self.catalog.partitions().filter(|(id, _)| metadata.topic_by_id(id.topic_id).is_some())
         {
             let start = self.offset(TopicPartition::new(&**topic, id.index), OffsetSpec::Earliest)?;
-            for entry in self.catalog.segments(id).filter(|it| it.state == SegmentState::CopyFinished) {
+            for entry in self.catalog.segments(id) {
+                let objects = ObjectKeys::new(&self.prefix, &entry.segment);
+                let is_complete = entry.state == SegmentState::CopyFinished
+                    || entry.state == SegmentState::CopyStarted && found.contains(&objects.of(Manifest));
                 let is_expired = &**topic == TIERED && entry.segment.max_timestamp.0 < expired_ms;
-                if entry.segment.end > start && !is_expired {
-                    let objects = ObjectKeys::new(&self.prefix, &entry.segment);
+                if is_complete && entry.segment.end > start && !is_expired {
                     keys.extend([Log, Indexes, Manifest].map(|object| objects.of(object)));
                 }
             }

@@ -1,0 +1,51 @@
+//! Which unfinished copies a leader deletes when finished ones have their offsets.
+
+use ottla_model::Uuid;
+use ottla_tier::SegmentObject::{Indexes, Log};
+use ottla_tier::{Manifest, ObjectKeys, RemoteSegment, SegmentObject, SegmentState, TierRecord};
+
+use super::*;
+use crate::requests::delete_records;
+
+/// Stores the `written` objects of the segment at `base_offset` under a new id, and records the start of that copy.
+/// Returns their keys.
+async fn begin_second_copy(
+    client: &mut Client,
+    store: &MemoryStore,
+    base_offset: i64,
+    written: &[SegmentObject],
+) -> Vec<String> {
+    let name = format!("/0/{base_offset:020}-");
+    let is_manifest = |key: &String| key.contains(&name) && key.ends_with(SegmentObject::Manifest.suffix());
+    let manifest = store.object(&objects(store).into_iter().find(is_manifest).unwrap()).unwrap();
+    let first = Manifest::parse(&manifest).unwrap().segment.unwrap();
+    let second = RemoteSegment { id: Uuid::from_u128(1000 + base_offset as u128), ..first.clone() };
+    let (from, to) = (ObjectKeys::new("", &first), ObjectKeys::new("", &second));
+    for object in written {
+        store.insert(&to.of(*object), store.object(&from.of(*object)).unwrap());
+    }
+    let record = TierRecord::Segment(Arc::new(second), SegmentState::CopyStarted);
+    let mut batch = BatchBuilder::default();
+    batch.append(first.copied_at, None, Some(&record.encode()));
+    let request = produce_batch((METADATA_TOPIC, 0), -1, batch.build());
+    assert_eq!(client.send(&request, 11).await.responses[0].partition_responses[0].error_code, 0);
+    written.iter().map(|object| to.of(*object)).collect()
+}
+
+/// A rebuild may be listing the complete copy, or an unclean election may bring back the record that finishes it.
+#[tokio::test(flavor = "multi_thread")]
+async fn superseded_copy_is_deleted_if_incomplete_and_otherwise_kept_until_the_log_start_passes_it() {
+    let (node, mut client, store) = start(1, "").await;
+    let tiering = node.running.node.broker().tiering.clone().unwrap();
+    let count = |keys: &[String]| keys.iter().filter(|key| store.object(key).is_some()).count();
+    // A leader deletes by ascending offset, so it decides on the complete copy first.
+    let complete = begin_second_copy(&mut client, &store, 4, &[Log, Indexes, SegmentObject::Manifest]).await;
+    let incomplete = begin_second_copy(&mut client, &store, 8, &[Log, Indexes]).await;
+    until_async(async || count(&incomplete) == 0 && tiering.statuses()[0].deletion_backlog == 0).await;
+    assert_eq!(count(&complete), 3);
+    check_log(&mut client, 0..41).await;
+
+    assert_eq!(client.send(&delete_records("t", 8), 2).await.topics[0].partitions[0].error_code, 0);
+    until_async(async || count(&complete) == 0).await;
+    node.running.stop().await;
+}
