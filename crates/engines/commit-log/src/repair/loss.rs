@@ -36,8 +36,10 @@ pub struct Doubt {
     pub offsets: Range<Offset>,
     /// Whether it is its producer's last transaction in the log, also within the lost offsets.
     pub is_last: bool,
-    /// The outcome that the rewritten log has for it.
+    /// The outcome that the rewritten log has for it, unless it stays open.
     pub guess: TransactionResult,
+    /// Whether the lost offsets have no room for its marker, so that its producer's next marker will end it.
+    pub stays_open: bool,
 }
 
 /// The outcomes that are known from elsewhere, by a transaction's first offset.
@@ -55,6 +57,13 @@ pub(super) struct Endings {
     /// The transactions that a later marker ends with this outcome, although their own marker may have been in the
     /// hole.
     continued: Vec<(ProducerState, TransactionResult)>,
+    /// Those of unknown outcome whose producer's next marker is a commit in a later segment. They are aborted if the
+    /// hole has room left.
+    before_commit: BTreeMap<ProducerId, ProducerState>,
+    /// Whether only the later batches show which transactions continue after the segment.
+    pub is_state_stale: bool,
+    /// Whether further damage has ended the search, so that an undecided transaction may have ended there or later.
+    pub has_met_damage: bool,
     /// Whether the transaction index or the later producer state is lost too. The absence of an abort entry then does
     /// not prove a commit.
     is_index_lost: bool,
@@ -112,6 +121,17 @@ impl Endings {
         }
     }
 
+    /// Adds the next batch of a later segment.
+    pub fn observe_later(&mut self, batch: &BatchAt<'_>) {
+        let id = batch.header.producer_id;
+        let is_unknown = self.undecided.get(&id).is_some_and(|state| self.outcome(state).is_none());
+        if is_unknown && batch.marker().is_some_and(|marker| !marker.aborted) {
+            self.before_commit.extend(self.undecided.remove_entry(&id));
+        } else {
+            self.observe(batch);
+        }
+    }
+
     fn outcome(&self, state: &ProducerState) -> Option<TransactionResult> {
         match self.is_index_lost {
             true => self.outcomes.get(&state.current_txn_first_offset?).copied(),
@@ -131,14 +151,17 @@ impl Endings {
         let free = (hole.start.0..hole.end.0).rev().map(Offset).filter(|it| !self.aborted.contains_key(it));
         let mut open = Vec::from_iter(self.undecided.values());
         open.sort_by_key(|state| self.outcome(state).is_none());
-        let unlisted = Vec::from_iter(free.zip(self.ended.iter().chain(open)));
-        let certain =
-            self.ended.len() + self.undecided.values().filter(|it| self.outcome(it).is_some()).count();
-        let has_room = ((self.aborted.len() + certain) as i64) < hole.end - hole.start;
-        let guessed = unlisted.iter().map(|(_, state)| (*state, TransactionResult::Abort));
-        let continued = self.continued.iter().filter(|_| has_room).map(|(state, result)| (state, *result));
-        let doubt = |(state, guess): (&ProducerState, TransactionResult)| {
-            let first = state.current_txn_first_offset.filter(|_| self.outcome(state).is_none())?;
+        let candidates = self.ended.iter().chain(open.iter().copied()).chain(self.before_commit.values());
+        let unlisted = Vec::from_iter(free.zip(candidates));
+        let lacks_marker =
+            |state: &&ProducerState| unlisted.iter().all(|(_, it)| it.producer_id != state.producer_id);
+        let is_unknown = |state: &ProducerState| self.outcome(state).is_none();
+        let has_room_beside = |markers: usize| (markers as i64) < hole.end - hole.start;
+        let proven = self.aborted.len() + self.ended.len();
+        let known = open.iter().filter(|it| !self.has_met_damage && !is_unknown(it)).count();
+        let has_room = has_room_beside(proven + known);
+        let doubt = |state: &ProducerState, guess: TransactionResult, stays_open: bool| {
+            let first = state.current_txn_first_offset?;
             let is_last =
                 hole.end - hole.start == 1 && last_open.get(&first).is_some_and(|last| *last < hole.start);
             Some(Doubt {
@@ -147,9 +170,20 @@ impl Endings {
                 offsets: first..hole.start,
                 is_last,
                 guess,
+                stays_open,
             })
         };
-        let doubts = guessed.chain(continued).filter_map(doubt).collect();
+        let guessed = unlisted.iter().map(|(_, state)| (*state, TransactionResult::Abort));
+        let committed =
+            self.before_commit.values().filter(lacks_marker).map(|state| (state, TransactionResult::Commit));
+        let continued = self.continued.iter().map(|(state, result)| (state, *result)).chain(committed);
+        let unknown = guessed.chain(continued.filter(|_| has_room)).filter(|(state, _)| is_unknown(state));
+        let mut doubts = Vec::from_iter(unknown.filter_map(|(state, guess)| doubt(state, guess, false)));
+        // A coordinator knows an outcome, but not whether its marker was in the hole or has yet to arrive.
+        if self.is_state_stale && has_room_beside(proven) {
+            let left_open = open.iter().copied().filter(lacks_marker);
+            doubts.extend(left_open.filter_map(|state| doubt(state, TransactionResult::Abort, true)));
+        }
         let unlisted = unlisted.into_iter().map(|(offset, state)| {
             (offset, (state, self.outcome(state).unwrap_or(TransactionResult::Abort)))
         });

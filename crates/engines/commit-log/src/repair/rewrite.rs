@@ -15,6 +15,7 @@ use crate::damage::{DamageKind, Flaw, Proof};
 use crate::error::StorageError;
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::Origin;
 use crate::log::SnapshotSource;
 use crate::producer_state::OpenTransactions;
 use crate::segment::{Boundary, Segment, Staleness};
@@ -275,9 +276,38 @@ impl RewriteJob {
         {
             if let Step::Batch(batch) = step {
                 endings.observe(&batch);
+            } else if is_stale {
+                endings.has_met_damage = true;
+                break;
             }
         }
+        endings.is_state_stale = is_stale;
+        if is_stale && !endings.has_met_damage {
+            self.observe_later_segments(&mut endings)?;
+        }
         Ok(endings)
+    }
+
+    /// Adds the batches after the sources to `endings`, up to the next damage, which may have had markers too.
+    fn observe_later_segments(&self, endings: &mut Endings) -> Result<(), StorageError> {
+        let view = &self.repair.origin.view;
+        let segments = view.shared.segments.load_full();
+        for segment in segments.iter().filter(|it| it.base_offset >= self.end) {
+            if endings.is_decided() {
+                break;
+            }
+            let mut scan = Origin::new(view, segment).scan(Reads::LONG)?;
+            while !endings.is_decided()
+                && let Some(step) = scan.next()?
+            {
+                let Step::Batch(batch) = step else {
+                    endings.has_met_damage = true;
+                    return Ok(());
+                };
+                endings.observe_later(&batch);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the transactions that were open at the end of the sources, if that is known.

@@ -129,7 +129,11 @@ const FURTHER_GUESSES: &str = " Later lost offsets may need further guesses, whi
 
 fn describe_doubts(doubts: &[Doubt]) -> String {
     let describe = |it: &Doubt| {
-        let guess = if it.guess == TransactionResult::Commit { "commit" } else { "abort" };
+        let guess = match it.guess {
+            _ if it.stays_open => "let the producer's next marker commit or abort",
+            TransactionResult::Commit => "commit",
+            TransactionResult::Abort => "abort",
+        };
         let (producer, first, last) = (it.producer_id, it.offsets.start, it.offsets.end + -1);
         format!("{guess} the records of producer {producer} at offsets {first} to {last}")
     };
