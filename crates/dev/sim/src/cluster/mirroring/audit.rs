@@ -39,7 +39,7 @@ fn mirrored(history: &History) -> Vec<(Partition, Site)> {
     data.map(|partition| (partition, primary(last))).chain(diverging).collect()
 }
 
-/// Describes a replica that has an open transaction, or that has not caught up with its leader or its source.
+/// Describes a replica that has an open transaction, needs a repair, or lags behind its leader or its source.
 pub fn unsettled(worlds: [&World; 2], history: &History) -> Option<String> {
     let offsets = |site: Site, partition: Partition| -> Result<(i64, i64), String> {
         let (world, name) = (worlds[site as usize], site.name());
@@ -49,6 +49,10 @@ pub fn unsettled(worlds: [&World; 2], history: &History) -> Option<String> {
         let (mut start, mut ends) = (i64::MAX, Vec::new());
         for host in 1..=BROKERS {
             let view = view(world, host, partition)?;
+            // After a log has been replaced, its broker rebuilds the transaction indexes in the background.
+            if view.needs_repair() {
+                return Err(format!("{partition} in the {name} needs a repair on host {host}"));
+            }
             start = start.min(view.log_start_offset().0);
             ends.extend([view.last_stable_offset().0, view.high_watermark().0, view.log_end_offset().0]);
         }
