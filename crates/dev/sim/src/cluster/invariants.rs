@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::broker::partition::PartitionHandle;
 use ottla_server::node::Node;
@@ -125,6 +126,10 @@ fn check_in_sync(
     let Some(known) = known.filter(|known| known.leader_epoch == handle.leader_epoch()) else {
         return Ok(());
     };
+    // An earlier leader may have begun the alignment, and removed committed records that this one has yet to remove.
+    if handle.mirror().is_some_and(|it| it.state == MirrorState::LogAlignment) {
+        return Ok(());
+    }
     let committed = committed_end(&handle, is_shortened);
     let in_sync = handle.replicas.load();
     // The ISR can grow and shrink to the same set before the leader's metadata shows either change. The first change
