@@ -46,6 +46,10 @@ impl Node for Host {
         self.cluster.changed().await;
     }
 
+    fn is_surely_designated(&self) -> bool {
+        self.cluster.is_surely_designated()
+    }
+
     fn refresh_interval(&self) -> Duration {
         let interval_ms = self.cluster.layers().get(broker_key!("mirror.metadata.refresh.interval.ms"));
         // Adding a longer period to an instant could overflow.

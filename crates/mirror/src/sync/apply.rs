@@ -4,6 +4,7 @@
 //! and skips the topics that have left the state for which it was planned.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_client::admin::{self, AclBinding, Committed};
 use ottla_client::{Admin, Error, Target};
@@ -49,9 +50,10 @@ impl<N: Node> Applier<'_, N> {
         if has_denials {
             self.add_acls(&plan.new_grants).await;
         }
+        let was_refused = AtomicBool::new(false);
         let (uncorrected, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
         for commit in &plan.commits {
-            let uncorrected = &uncorrected;
+            let (uncorrected, was_refused) = (&uncorrected, &was_refused);
             commits.push(async move {
                 let (group, mut result) =
                     (&commit.group, self.commit_receipts(&commit.group, &commit.receipts).await);
@@ -60,12 +62,18 @@ impl<N: Node> Applier<'_, N> {
                     Err(_) => uncorrected.lock().extend(commit.receipts.keys().map(|of| of.topic.clone())),
                 }
                 if let Err(error) = result {
+                    was_refused
+                        .fetch_or(error.code() == Some(ErrorCode::BrokerNotAvailable), Ordering::Relaxed);
                     self.findings.failed(format_args!("commit the offsets of group {group}"), error);
                     uncorrected.lock().extend(commit.confirmations.keys().map(|of| of.topic.clone()));
                 }
             });
         }
         run_all(commits).await;
+        // A stop must not pass the last copy of the offsets, which the next round repeats.
+        if was_refused.into_inner() {
+            return BTreeSet::new();
+        }
         // An offset that stays past the cut would make its group skip the records that are copied next. Every lowering
         // has a confirmation.
         let uncorrected = uncorrected.into_inner();
@@ -77,6 +85,16 @@ impl<N: Node> Applier<'_, N> {
 
     fn is_current(&self, topic: &str) -> bool {
         state_of(&self.node.configs(), self.mirror, topic).as_ref() == self.orders.states.get(topic)
+    }
+
+    /// Checks that no other broker can have taken over. A commit has no condition, so a late one would replace that
+    /// broker's, and then pass for a commit of the group's consumers.
+    fn check_designated(&self) -> Result<(), Error> {
+        if self.node.is_surely_designated() {
+            return Ok(());
+        }
+        let message = "this broker may have lost its session with the controller";
+        Error::check(ErrorCode::BrokerNotAvailable.code(), Some(message))
     }
 
     /// Returns whether the mirror still selects what it did.
@@ -166,11 +184,11 @@ impl<N: Node> Applier<'_, N> {
                 let current = offsets.iter().filter(|(of, _)| self.is_current(&of.topic));
                 match BTreeMap::from_iter(current.map(|(of, it)| (of.clone(), Offset(it.offset)))) {
                     starts if starts.is_empty() => Ok(()),
-                    starts => self
-                        .admin
-                        .alter_share_offsets(group, &starts)
-                        .await
-                        .and_then(|it| it.into_values().collect()),
+                    starts => {
+                        self.check_designated()?;
+                        let results = self.admin.alter_share_offsets(group, &starts).await;
+                        results.and_then(|it| it.into_values().collect())
+                    }
                 }
             }
             false => self.commit_offsets(group, offsets.clone()).await,
@@ -197,7 +215,10 @@ impl<N: Node> Applier<'_, N> {
         let current = offsets.into_iter().filter(|(of, _)| self.is_current(&of.topic));
         match BTreeMap::from_iter(current.map(|(of, it)| (of, committed(it)))) {
             offsets if offsets.is_empty() => Ok(()),
-            offsets => self.admin.commit_offsets(group, &offsets).await,
+            offsets => {
+                self.check_designated()?;
+                self.admin.commit_offsets(group, &offsets).await
+            }
         }
     }
 
@@ -244,5 +265,80 @@ impl<N: Node> Applier<'_, N> {
             Some((*topic).clone())
         });
         moved.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use ottla_client::ClientConfig;
+    use ottla_metadata::ConfigsImage;
+    use ottla_metadata::configs::mirrors::MirrorConfigs;
+    use ottla_mirroring::receipts::Origin;
+
+    use super::*;
+    use crate::sync::round::connect;
+
+    #[derive(Clone)]
+    struct Broker {
+        is_surely_designated: bool,
+    }
+
+    impl Node for Broker {
+        fn configs(&self) -> ConfigsImage {
+            ConfigsImage::default()
+        }
+
+        async fn changed(&mut self) {
+            std::future::pending::<()>().await;
+        }
+
+        fn is_surely_designated(&self) -> bool {
+            self.is_surely_designated
+        }
+
+        fn refresh_interval(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn client(&self) -> ClientConfig {
+            unreachable!("the applier is given its client")
+        }
+
+        fn source_client(&self, _: &MirrorConfigs) -> Result<ClientConfig, String> {
+            unreachable!("the applier does not use the source")
+        }
+
+        fn check_source_id(&self, _: &str) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn offsets_and_receipts_are_committed_only_while_the_broker_is_surely_designated() {
+        // It never responds, so a commit that is sent stays pending.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let admin = connect(ClientConfig::new(&listener.local_addr().unwrap().to_string())).unwrap();
+        let (orders, findings, of) = (Orders::default(), Findings::default(), TopicPartition::new("t", 0));
+        let receipts =
+            BTreeMap::from([(of.clone(), Receipt { offset: 1, replaces: None, origin: Origin::Source })]);
+        let offsets = BTreeMap::from([(of, GroupOffset::default())]);
+        for (is_surely_designated, expected) in
+            [(true, None), (false, Some(Some(ErrorCode::BrokerNotAvailable)))]
+        {
+            let node = Broker { is_surely_designated };
+            let applier =
+                Applier { node: &node, admin: &admin, mirror: "m", orders: &orders, findings: &findings };
+            let code = |result: Result<(), Error>| result.err().and_then(|error| error.code());
+            assert_eq!(applier.commit_receipts("g", &receipts).now_or_never().map(code), expected);
+            for is_share in [false, true] {
+                let commit =
+                    Commit { group: "g".to_owned(), is_share, offsets: offsets.clone(), ..Commit::default() };
+                assert_eq!(applier.commit(&commit).now_or_never().map(code), expected, "{is_share}");
+            }
+        }
     }
 }

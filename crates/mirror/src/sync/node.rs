@@ -19,6 +19,9 @@ pub trait Node: Clone + Send + Sync + 'static {
     /// Waits until the dynamic configs may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 
+    /// Returns whether the broker is designated, and cannot have been fenced without knowing it.
+    fn is_surely_designated(&self) -> bool;
+
     /// Returns `mirror.metadata.refresh.interval.ms`.
     fn refresh_interval(&self) -> Duration;
 

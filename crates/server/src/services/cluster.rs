@@ -52,6 +52,12 @@ impl ClusterWatch {
         self.context.is_designated() && !self.session.has_expired(Instant::now())
     }
 
+    /// Returns whether this broker is designated, and cannot have been fenced without knowing it. This ends before
+    /// [`Self::is_designated`] does, and guards a step that must not undo the work of a successor.
+    pub fn is_surely_designated(&self) -> bool {
+        self.context.is_designated() && self.session.is_alive(Instant::now())
+    }
+
     /// Returns the cluster-wide broker configs: the dynamic defaults over this node's file.
     pub fn layers(&self) -> Layers {
         Layers { dynamic_broker: ConfigMap::new(), ..self.context.layers() }

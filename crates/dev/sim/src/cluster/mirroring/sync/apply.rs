@@ -11,7 +11,7 @@ use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
 use ottla_model::{ConfigResourceType, ErrorCode, TopicPartition};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_server::node::Node;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::peer::GROUP_TIMEOUT;
 use super::{Orders, Rounds};
@@ -54,15 +54,19 @@ impl Rounds {
         for (lane, it) in self.local.lanes(plan.commits.len()).iter_mut().zip(&plan.commits) {
             commits.push(commit(lane, basis, it));
         }
-        let (mut is_complete, mut uncorrected) = (true, BTreeSet::new());
+        let (mut is_complete, mut was_refused, mut uncorrected) = (true, false, BTreeSet::new());
         for ((has_receipts, result), it) in join_all(commits).await.into_iter().zip(&plan.commits) {
             if let Err(error) = result {
                 self.note(format!("cannot commit for {}: {}", it.group, error.name()));
                 is_complete = false;
+                was_refused |= error == ErrorCode::BrokerNotAvailable;
             }
             uncorrected.extend(it.receipts.keys().filter(|_| !has_receipts).map(|of| of.topic.to_string()));
             uncorrected
                 .extend(it.confirmations.keys().filter(|_| result.is_err()).map(|of| of.topic.to_string()));
+        }
+        if was_refused {
+            return false;
         }
         let (current, mut copies, mut steps) = (basis.current_topics(), Vec::new(), Vec::new());
         for (topic, TopicChange { from, to, configs, .. }) in &plan.changes {
@@ -148,6 +152,9 @@ async fn commit_current(
     offsets.retain(|of, _| current.contains(&*of.topic));
     if offsets.is_empty() {
         return Ok(());
+    }
+    if !basis.node.broker().session.is_alive(Instant::now()) {
+        return Err(ErrorCode::BrokerNotAvailable);
     }
     let result = timeout(GROUP_TIMEOUT, commit_offsets(session, group, NO_MEMBER, &offsets)).await;
     result.unwrap_or(Err(ErrorCode::RequestTimedOut))
