@@ -172,12 +172,26 @@ fn wait_for_a_third_replica(replicates_remotely: bool) {
 
 #[test]
 fn leader_repairs_a_compacted_range_from_a_follower_whose_retention_has_deleted_more() {
+    let cluster = damage_beside_a_later_start("log.retention.check.interval.ms=3600000");
+    assert!(!cluster.log(4).contains("records are lost"));
+    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+}
+
+#[test]
+fn repair_drops_no_record_that_the_leaders_retention_keeps() {
+    let cluster = damage_beside_a_later_start("log.retention.ms=-1");
+    assert!(!cluster.log(4).contains("repaired a"));
+    assert_eq!(cluster.run("consume c -n 1 -f %k"), "old");
+}
+
+/// Damages a compacted range of the leader, whose follower has deleted an earlier record, and waits for the repair.
+fn damage_beside_a_later_start(leader_config: &str) -> Cluster {
     let mut cluster = start(&BROKERS);
     cluster
         .run("topics create c --assignment 4:5 --config cleanup.policy=compact,delete --config segment.ms=1");
     // Only the leader compacts, and only the follower deletes the first record.
     assert!(cluster.stop(5) && cluster.stop(4));
-    cluster.configure(4, "log.retention.ms=-1\nlog.cleaner.min.cleanable.ratio=0");
+    cluster.configure(4, &format!("{leader_config}\nlog.cleaner.min.cleanable.ratio=0"));
     cluster.configure(5, "log.retention.check.interval.ms=20\nlog.cleaner.enable=false");
     cluster.launch(&BROKERS);
     cluster.await_brokers();
@@ -197,8 +211,7 @@ fn leader_repairs_a_compacted_range_from_a_follower_whose_retention_has_deleted_
         cluster.log(4).contains("found damage")
     });
     until(|| ["repaired a", "records are lost"].iter().any(|it| cluster.log(4).contains(it)));
-    assert!(!cluster.log(4).contains("records are lost"));
-    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+    cluster
 }
 
 #[test]

@@ -23,15 +23,26 @@ impl Attempt<'_> {
         damage: &Damage,
         sources: &[Source],
     ) -> Result<Option<Source>, StorageError> {
-        let offsets = (self.handle.log_start_offset(), damage.offsets.end);
-        for &source in sources.iter().filter(|_| offsets.0 < damage.offsets.start) {
-            if let Err(Reply::Outside { until }) = self.sources.read(source, offsets, Rule::Copy).await
-                && until <= damage.offsets.start
-                && self.may_delete_below(until).await
-                && self.copy_prefix(repair, damage, (source, until)).await?.is_ok()
-            {
-                info!(partition = %self.handle.name, %source, offset = %until,
-                    "the repair leaves out the records before the source's log start offset, which retention has deleted");
+        for &source in sources {
+            let offsets = (self.handle.log_start_offset(), damage.offsets.end);
+            if offsets.0 >= offsets.1 {
+                break;
+            }
+            let start = match self.sources.read(source, offsets, Rule::Copy).await {
+                // This replica may have adopted the source's log start offset since the copy that has failed.
+                Ok(_) => Offset::ZERO,
+                Err(Reply::Outside { until }) if until <= damage.offsets.start => until,
+                Err(_) => continue,
+            };
+            let drops_records = start > offsets.0;
+            if drops_records && !self.may_delete_below(start).await {
+                continue;
+            }
+            if self.copy_prefix(repair, damage, (source, start)).await?.is_ok() {
+                if drops_records {
+                    info!(partition = %self.handle.name, %source, offset = %start,
+                        "the repair leaves out the earlier records, which the source's retention has deleted");
+                }
                 return Ok(Some(source));
             }
         }
