@@ -22,6 +22,8 @@ use super::{failover, full_disks, outages};
 const WAIT_MS_MAX: u64 = 30_000;
 /// How long a full disk may interrupt writes. It is well below `replica.lag.time.max.ms`.
 const FULL_DISK_MS_MAX: u64 = 10_000;
+/// How often a script tries to reach a state that depends on the producer's timing.
+const ATTEMPTS_MAX: u32 = 4;
 
 impl Scenario {
     /// Injects the scenario's faults into a new cluster.
@@ -52,19 +54,20 @@ impl Scenario {
 
     fn restart_with_pending_acks(self, world: &mut World, leader: i32, partition: i32) -> Result<(), String> {
         let followers = || (1..=3).filter(move |id| *id != leader);
-        followers().for_each(|id| world.kill(id));
-        // The controller fences the followers. The producer's requests time out, and it retries them in vain.
-        world.advance(5_000)?;
-        let node = world.hosts[leader as usize - 1].node().ok_or("the leader is down")?;
-        let handle =
-            node.broker().partitions.by_name(TOPIC, partition).map_err(|code| code.name().to_owned())?;
-        let (committed, end) = (handle.view().high_watermark(), handle.view().log_end_offset());
-        let is_checkpointed = handle.view().recovery_point() == end;
-        drop((handle, node));
-        if end - committed < 2 || self == Self::LeaderCrashesWithPendingAcks && !is_checkpointed {
-            return Err(format!(
-                "the scenario missed: the leader ends at {end} and has committed {committed}"
-            ));
+        // The producer's last request may have had a single record.
+        for attempt in 1.. {
+            followers().for_each(|id| world.kill(id));
+            // The controller fences the followers. The producer's requests time out, and it retries them in vain.
+            world.advance(5_000)?;
+            match self.check_pending_acks(world, leader, partition) {
+                Err(_) if attempt < ATTEMPTS_MAX => followers().for_each(|id| world.start(id)),
+                checked => {
+                    checked?;
+                    break;
+                }
+            }
+            world.wait(WAIT_MS_MAX, "the followers are back", |world| world.is_whole())?;
+            world.advance(2_000)?;
         }
         match self {
             Self::LeaderCrashesWithPendingAcks => world.crash(leader, CrashImage::ProcessKilled),
@@ -74,6 +77,21 @@ impl Scenario {
             world.hosts[leader as usize - 1].node().is_some()
         })?;
         followers().for_each(|id| world.start(id));
+        Ok(())
+    }
+
+    /// Checks that the leader has several records that wait for the followers.
+    fn check_pending_acks(self, world: &World, leader: i32, partition: i32) -> Result<(), String> {
+        let node = world.hosts[leader as usize - 1].node().ok_or("the leader is down")?;
+        let handle =
+            node.broker().partitions.by_name(TOPIC, partition).map_err(|code| code.name().to_owned())?;
+        let (committed, end) = (handle.view().high_watermark(), handle.view().log_end_offset());
+        let is_checkpointed = handle.view().recovery_point() == end;
+        if end - committed < 2 || self == Self::LeaderCrashesWithPendingAcks && !is_checkpointed {
+            return Err(format!(
+                "the scenario missed: the leader ends at {end} and has committed {committed}"
+            ));
+        }
         Ok(())
     }
 
