@@ -3,6 +3,7 @@
 //!
 //! Without this record, a start after a kill could not tell a lost log from one that was never created. The names are
 //! appended to `.ottla-checks.new` without a sync, so the file is trusted only if the page cache has survived.
+//! The start that proves that appends [`SYNCED`], because it may be interrupted before it has listed those logs.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,9 @@ use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names::{self, NEW_LOGS};
 use crate::segment::remove_if_there;
 use crate::text_file::read_lossy;
+
+/// The line before which all names are of logs whose directories have been synced. It is no name of a partition.
+const SYNCED: &str = "\nsynced\n";
 
 impl DirShared {
     /// Records a log that has just been registered, unless the listing already has it.
@@ -30,12 +34,27 @@ impl DirShared {
         unless_disk_full(append().during("write", || path.clone()))
     }
 
+    /// Records that the file system has kept all writes of the previous process, and so its new logs.
+    pub(crate) fn confirm_new_logs(&self) -> Result<(), StorageError> {
+        let (disk, path) = (self.context.files.disk(), self.path.join(NEW_LOGS));
+        if read_lossy(disk, &path)?.is_none_or(|text| text.ends_with(SYNCED)) {
+            return Ok(());
+        }
+        let append = || {
+            let file = disk.open(&path, OpenMode::Create)?;
+            file.write_all_at(SYNCED.as_bytes(), file.len()?)?;
+            file.sync()
+        };
+        append().during("write", || path.clone())
+    }
+
     /// Returns the logs that the previous process has created after its last listing, as far as that is known.
     pub(crate) fn new_logs(&self) -> Result<BTreeSet<TopicPartition>, StorageError> {
         let text = read_lossy(self.context.files.disk(), &self.path.join(NEW_LOGS))?;
         self.listing.lock().has_new_logs |= text.is_some();
-        let text = text.filter(|_| self.run.get().is_some_and(|run| run.has_claim)).unwrap_or_default();
-        Ok(text.lines().filter_map(names::parse_topic_partition).collect())
+        let (text, has_claim) = (text.unwrap_or_default(), self.run.get().is_some_and(|run| run.has_claim));
+        let trusted_len = if has_claim { text.len() } else { text.rfind(SYNCED).unwrap_or(0) };
+        Ok(text[..trusted_len].lines().filter_map(names::parse_topic_partition).collect())
     }
 
     /// Removes the file once the listing has all logs.

@@ -42,6 +42,12 @@ impl LogDir {
     /// exact after a crash. Call it before [`Self::load_all`].
     pub fn begin_run(&self, run: Run) {
         let _ = self.shared.run.set(run);
+        // A failure matters only if this start is interrupted too.
+        if run.has_claim
+            && let Err(error) = self.shared.confirm_new_logs()
+        {
+            tracing::warn!(%error, "cannot confirm the logs that were created just before the crash");
+        }
     }
 
     /// Rewrites an exact listing with this run's id, once the run is registered. Without that, a start that is

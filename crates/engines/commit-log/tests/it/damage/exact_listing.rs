@@ -430,6 +430,10 @@ fn log_that_the_listing_lacks_yet_leaves_a_trace_until_it_is_listed() {
     };
     assert_eq!(traces(disk.kill(), true), (false, true));
     assert_eq!(traces(disk.kill(), false), (false, false));
+    // A start that is interrupted leaves no claim.
+    let interrupted = disk.kill();
+    traces(interrupted.clone(), true);
+    assert_eq!(traces(interrupted.kill(), false), (false, true));
     dir.checkpoint_checks().unwrap();
     assert_eq!(traces(disk.kill(), true), (true, false));
 }
