@@ -62,8 +62,6 @@ pub(super) struct Endings {
     before_commit: BTreeMap<ProducerId, ProducerState>,
     /// Whether only the later batches show which transactions continue after the segment.
     pub is_state_stale: bool,
-    /// Whether further damage has ended the search, so that an undecided transaction may have ended there or later.
-    pub has_met_damage: bool,
     /// Whether the transaction index or the later producer state is lost too. The absence of an abort entry then does
     /// not prove a commit.
     is_index_lost: bool,
@@ -156,10 +154,9 @@ impl Endings {
         let lacks_marker =
             |state: &&ProducerState| unlisted.iter().all(|(_, it)| it.producer_id != state.producer_id);
         let is_unknown = |state: &ProducerState| self.outcome(state).is_none();
-        let has_room_beside = |markers: usize| (markers as i64) < hole.end - hole.start;
-        let proven = self.aborted.len() + self.ended.len();
-        let known = open.iter().filter(|it| !self.has_met_damage && !is_unknown(it)).count();
-        let has_room = has_room_beside(proven + known);
+        // An undecided transaction does not count, even if its coordinator knows its outcome. Its marker may be in
+        // further damage, or may have yet to arrive.
+        let has_room = ((self.aborted.len() + self.ended.len()) as i64) < hole.end - hole.start;
         let doubt = |state: &ProducerState, guess: TransactionResult, stays_open: bool| {
             let first = state.current_txn_first_offset?;
             let is_last =
@@ -179,8 +176,7 @@ impl Endings {
         let continued = self.continued.iter().map(|(state, result)| (state, *result)).chain(committed);
         let unknown = guessed.chain(continued.filter(|_| has_room)).filter(|(state, _)| is_unknown(state));
         let mut doubts = Vec::from_iter(unknown.filter_map(|(state, guess)| doubt(state, guess, false)));
-        // A coordinator knows an outcome, but not whether its marker was in the hole or has yet to arrive.
-        if self.is_state_stale && has_room_beside(proven) {
+        if self.is_state_stale && has_room {
             let left_open = open.iter().copied().filter(lacks_marker);
             doubts.extend(left_open.filter_map(|state| doubt(state, TransactionResult::Abort, true)));
         }

@@ -271,18 +271,17 @@ impl RewriteJob {
         }
         let end = Boundary { position: patch.damage.bytes.end, offset: patch.damage.offsets.end };
         let mut rest = origin.scan_at(end, Reads::LONG)?;
+        endings.is_state_stale = is_stale;
         while !endings.is_decided()
             && let Some(step) = rest.next()?
         {
             if let Step::Batch(batch) = step {
                 endings.observe(&batch);
             } else if is_stale {
-                endings.has_met_damage = true;
-                break;
+                return Ok(endings);
             }
         }
-        endings.is_state_stale = is_stale;
-        if is_stale && !endings.has_met_damage {
+        if is_stale {
             self.observe_later_segments(&mut endings)?;
         }
         Ok(endings)
@@ -300,10 +299,7 @@ impl RewriteJob {
             while !endings.is_decided()
                 && let Some(step) = scan.next()?
             {
-                let Step::Batch(batch) = step else {
-                    endings.has_met_damage = true;
-                    return Ok(());
-                };
+                let Step::Batch(batch) = step else { return Ok(()) };
                 endings.observe_later(&batch);
             }
         }

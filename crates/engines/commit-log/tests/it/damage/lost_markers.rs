@@ -146,9 +146,11 @@ fn transaction_that_ends_in_a_later_segment_does_not_take_the_place_of_a_lost_ma
 }
 
 #[test]
-fn transaction_that_ends_in_a_later_segment_is_not_in_doubt_if_the_lost_marker_is_known() {
+fn transaction_that_ends_in_a_later_segment_is_in_doubt_until_its_own_outcome_is_known() {
     let (dir, mut log) = with_damaged_commit(vec![(marker(7, 0, TransactionResult::Commit), MARKER)]);
-    let outcomes = [(Offset(1), TransactionResult::Commit)];
+    // The marker of producer 8 may have yet to arrive, and the lost one may then be an abort of producer 7.
+    assert_eq!(doubted(&log, &[(Offset(1), TransactionResult::Commit)]), [7]);
+    let outcomes = [(Offset(0), TransactionResult::Commit), (Offset(1), TransactionResult::Commit)];
     assert!(doubted(&log, &outcomes).is_empty());
     assert_eq!(committed_after_loss(&dir, &mut log, &outcomes), [0, 1]);
 }
