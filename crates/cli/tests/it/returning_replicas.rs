@@ -179,7 +179,7 @@ fn leader_repairs_a_compacted_range_from_a_follower_whose_retention_has_deleted_
 
 #[test]
 fn repair_drops_no_record_that_the_leaders_retention_keeps() {
-    let cluster = damage_beside_a_later_start("log.retention.ms=-1");
+    let cluster = damage_beside_a_later_start("log.retention.ms=-1\nlog.retention.bytes=1000000");
     assert!(!cluster.log(4).contains("repaired a"));
     assert_eq!(cluster.run("consume c -n 1 -f %k"), "old");
 }

@@ -41,6 +41,8 @@ pub enum Allowance {
     OtherStore,
     /// A node exits, or takes a log directory offline, with the error that was injected into its disk.
     FailedDisk,
+    /// A compacted range is `lost`, because `retention.bytes` has deleted more of the replica that could supply it.
+    LaterSource,
     /// A replica lacks committed records, because they were lost or an alignment has removed them.
     ShorterReplica,
 }

@@ -225,10 +225,25 @@ fn observe_replica(state: &mut Combined, host: &Host, partition: Partition, hand
     }
     for damage in view.damage().into_iter().flat_map(|segment| segment.ranges) {
         state.damaged.insert(partition);
-        if let Some(alarm) = false_alarm(state, host, partition, &damage) {
-            state.history.fail(format!("false alarm: {partition} on host {id} {alarm}: {damage:?}"));
+        match false_alarm(state, host, partition, &damage) {
+            Some(_) if has_later_source(state, id, partition, &damage) => {
+                state.history.allow(Allowance::LaterSource);
+            }
+            Some(alarm) => {
+                state.history.fail(format!("false alarm: {partition} on host {id} {alarm}: {damage:?}"))
+            }
+            None => {}
         }
     }
+}
+
+/// Returns whether a fault has damaged a compacted log with `retention.bytes`, of which another replica starts later.
+fn has_later_source(state: &Combined, id: i32, partition: Partition, damage: &Damage) -> bool {
+    let start_of = |id| state.harms.local_start(id, partition);
+    damage.repair.is_compacted
+        && state.history.causes.policy(partition).retention_bytes.is_some()
+        && state.harms.touched.contains_key(&(id, partition))
+        && state.replicas(partition).into_iter().any(|other| start_of(other) > start_of(id))
 }
 
 fn false_alarm(state: &Combined, host: &Host, partition: Partition, damage: &Damage) -> Option<&'static str> {

@@ -49,37 +49,36 @@ impl Attempt<'_> {
         Ok(None)
     }
 
-    /// Returns whether the topic's retention explains that another replica has deleted the records below `end`.
+    /// Returns whether retention allows this replica to delete its records below `end`.
     async fn may_delete_below(&self, end: Offset) -> bool {
         let retention = self.handle.run(|partition| {
             let config = partition.log.config();
             Ok(config.cleanup_delete.then_some((config.retention_bytes, config.retention_ms)))
         });
-        match retention.await {
-            // The sizes of compacted replicas differ, so this one's says nothing about the other's.
-            Ok(Some((0.., _))) => true,
-            Ok(Some((_, ms @ 0..))) => run_long_here(|| self.is_older(end, clock::now() + -ms)),
-            _ => false,
-        }
+        let Ok(Some((retention_bytes, retention_ms))) = retention.await else { return false };
+        let Some((bytes, max_timestamp)) = run_long_here(|| self.measure_below(end)) else { return false };
+        let kept_bytes = self.handle.view().size_bytes() as i64 - bytes;
+        (0..=kept_bytes).contains(&retention_bytes)
+            || (0..clock::now() - max_timestamp).contains(&retention_ms)
     }
 
-    /// Returns whether all records below `end` are known to be from before `time`.
-    fn is_older(&self, end: Offset, time: Millis) -> bool {
-        let mut offset = self.handle.log_start_offset();
+    /// Returns the size and the largest timestamp of the batches below `end`, if all of them can be read.
+    fn measure_below(&self, end: Offset) -> Option<(i64, Millis)> {
+        let (mut offset, mut bytes, mut max_timestamp) = (self.handle.log_start_offset(), 0, Millis(0));
         while offset < end {
-            let (from, Ok(bytes)) = (offset, self.handle.read_bytes(offset, READ_BYTES)) else {
-                return false;
-            };
-            for batch in Batches::new(bytes).map_while(Result::ok) {
-                if batch.header.base_offset < end && batch.header.max_timestamp >= time {
-                    return false;
+            let from = offset;
+            for batch in Batches::new(self.handle.read_bytes(offset, READ_BYTES).ok()?).map_while(Result::ok)
+            {
+                if batch.header.base_offset < end {
+                    bytes += batch.bytes.len() as i64;
+                    max_timestamp = max_timestamp.max(batch.header.max_timestamp);
                 }
                 offset = batch.header.next_offset();
             }
             if offset <= from {
-                return false;
+                return None;
             }
         }
-        true
+        Some((bytes, max_timestamp))
     }
 }
