@@ -10,12 +10,14 @@
 
 mod fill;
 pub mod outcome;
+mod prefix;
 
 use std::ops::Range;
 
 use ottla_model::Offset;
 
 pub use fill::{Content, Fill, FillOutcome, Offered, Reply, Rule, Source};
+pub use prefix::{DroppedPrefix, RetentionLimits};
 
 /// One attempt at one range.
 #[derive(Debug)]

@@ -4,9 +4,9 @@
 //! the local records before that start. It is therefore the last resort, and retention must allow their deletion.
 
 use ottla_commit_log::{Damage, Repair, StorageError};
-use ottla_model::{Millis, Offset};
+use ottla_model::Offset;
 use ottla_record::Batches;
-use ottla_replication::repair::{Reply, Rule, Source};
+use ottla_replication::repair::{DroppedPrefix, Reply, RetentionLimits, Rule, Source};
 use ottla_runtime::clock;
 use ottla_runtime::loops::run_long_here;
 use tracing::info;
@@ -51,27 +51,25 @@ impl Attempt<'_> {
 
     /// Returns whether retention allows this replica to delete its records below `end`.
     async fn may_delete_below(&self, end: Offset) -> bool {
-        let retention = self.handle.run(|partition| {
+        let limits = self.handle.run(|partition| {
             let config = partition.log.config();
-            Ok(config.cleanup_delete.then_some((config.retention_bytes, config.retention_ms)))
+            let limits = RetentionLimits { bytes: config.retention_bytes, ms: config.retention_ms };
+            Ok(config.cleanup_delete.then_some(limits))
         });
-        let Ok(Some((retention_bytes, retention_ms))) = retention.await else { return false };
-        let Some((bytes, max_timestamp)) = run_long_here(|| self.measure_below(end)) else { return false };
-        let kept_bytes = self.handle.view().size_bytes() as i64 - bytes;
-        (0..=kept_bytes).contains(&retention_bytes)
-            || (0..clock::now() - max_timestamp).contains(&retention_ms)
+        let Ok(Some(limits)) = limits.await else { return false };
+        let Some(prefix) = run_long_here(|| self.read_prefix(end)) else { return false };
+        prefix.is_past(limits, self.handle.view().size_bytes() as i64, clock::now())
     }
 
-    /// Returns the size and the largest timestamp of the batches below `end`, if all of them can be read.
-    fn measure_below(&self, end: Offset) -> Option<(i64, Millis)> {
-        let (mut offset, mut bytes, mut max_timestamp) = (self.handle.log_start_offset(), 0, Millis(0));
+    /// Measures the batches below `end`. Returns `None` unless all of them can be read.
+    fn read_prefix(&self, end: Offset) -> Option<DroppedPrefix> {
+        let (mut offset, mut prefix) = (self.handle.log_start_offset(), DroppedPrefix::default());
         while offset < end {
             let from = offset;
-            for batch in Batches::new(self.handle.read_bytes(offset, READ_BYTES).ok()?).map_while(Result::ok)
-            {
+            let bytes = self.handle.read_bytes(from, READ_BYTES).ok()?;
+            for batch in Batches::new(bytes).map_while(Result::ok) {
                 if batch.header.base_offset < end {
-                    bytes += batch.bytes.len() as i64;
-                    max_timestamp = max_timestamp.max(batch.header.max_timestamp);
+                    prefix.add(batch.bytes.len(), batch.header.max_timestamp);
                 }
                 offset = batch.header.next_offset();
             }
@@ -79,6 +77,6 @@ impl Attempt<'_> {
                 return None;
             }
         }
-        Some((bytes, max_timestamp))
+        Some(prefix)
     }
 }

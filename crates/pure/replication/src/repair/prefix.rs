@@ -1,0 +1,73 @@
+//! Decides whether retention allows a repair to drop the first batches of a log.
+
+use ottla_model::Millis;
+
+/// The batches that a repair would drop.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DroppedPrefix {
+    bytes: i64,
+    max_timestamp: Option<Millis>,
+    /// Whether a batch has no timestamp, so that its age is unknown.
+    has_undated_batch: bool,
+}
+
+/// A topic's `retention.bytes` and `retention.ms`. A negative value means no limit.
+#[derive(Clone, Copy, Debug)]
+pub struct RetentionLimits {
+    pub bytes: i64,
+    pub ms: i64,
+}
+
+impl DroppedPrefix {
+    /// Adds a batch of this size.
+    pub fn add(&mut self, bytes: usize, max_timestamp: Millis) {
+        self.bytes += bytes as i64;
+        self.max_timestamp = self.max_timestamp.max(Some(max_timestamp));
+        self.has_undated_batch |= max_timestamp.0 < 0;
+    }
+
+    /// Returns whether retention could delete these batches from a log of `log_bytes`.
+    pub fn is_past(&self, limits: RetentionLimits, log_bytes: i64, now: Millis) -> bool {
+        let exceeds_size = limits.bytes >= 0 && log_bytes - self.bytes >= limits.bytes;
+        let has_expired = limits.ms >= 0
+            && !self.has_undated_batch
+            && self.max_timestamp.is_none_or(|timestamp| now - timestamp > limits.ms);
+        // Compaction may have removed all batches there.
+        self.bytes == 0 || exceeds_size || has_expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Judges batches of 10 bytes with these timestamps, in a log of 100 bytes, at the time 1,000.
+    fn is_past(timestamps: &[i64], bytes: i64, ms: i64) -> bool {
+        let mut prefix = DroppedPrefix::default();
+        timestamps.iter().for_each(|timestamp| prefix.add(10, Millis(*timestamp)));
+        prefix.is_past(RetentionLimits { bytes, ms }, 100, Millis(1000))
+    }
+
+    #[test]
+    fn rest_of_the_log_must_reach_the_size_limit() {
+        assert!(is_past(&[999, 999], 80, -1));
+        assert!(!is_past(&[999, 999], 81, -1));
+    }
+
+    #[test]
+    fn every_batch_must_be_older_than_the_time_limit() {
+        assert!(is_past(&[0, 499], -1, 500));
+        assert!(!is_past(&[500, 0], -1, 500));
+    }
+
+    #[test]
+    fn batch_without_a_timestamp_does_not_count_as_old() {
+        assert!(!is_past(&[0, -1], -1, 500));
+    }
+
+    #[test]
+    fn only_an_empty_prefix_is_dropped_without_limits() {
+        assert!(is_past(&[], -1, -1));
+        assert!(!is_past(&[0], -1, -1));
+    }
+}
