@@ -3,7 +3,8 @@
 //!
 //! Without this record, a start after a kill could not tell a lost log from one that was never created. The names are
 //! appended to `.ottla-checks.new` without a sync, so the file is trusted only if the page cache has survived.
-//! The start that proves that appends [`SYNCED`], because it may be interrupted before it has listed those logs.
+//! A start that finds the page cache intact appends [`SYNCED`]. The names then stay trusted, even if that start is
+//! interrupted before it has listed those logs.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use crate::names::{self, NEW_LOGS};
 use crate::segment::remove_if_there;
 use crate::text_file::read_lossy;
 
-/// The line before which all names are of logs whose directories have been synced. It is no name of a partition.
+/// The logs that are named before this line have had their directories synced. It does not parse as a partition.
 const SYNCED: &str = "\nsynced\n";
 
 impl DirShared {
