@@ -167,7 +167,9 @@ async fn tiered_topic_shows_both_sizes_and_the_lag_when_the_store_fails() {
     browser.get("/topics").await.shows(200, "207 B local, 138 B remote");
     assert!(!browser.get("/topics/plain/partitions").await.text().contains("Remote size"));
 
-    std::fs::remove_dir_all(&store).unwrap();
+    // The broker still writes there, so the store must vanish in one step.
+    let removed = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    std::fs::rename(&store, removed.path().join("store")).unwrap();
     world.send(Record::to("t").value("v")).await;
     let row = once_shown(&mut browser, url, "Failing").await.rows().remove(0);
     assert!(row.contains("276 B 0 138 B 69 B") && row.contains("1 segment"), "{row}");

@@ -298,7 +298,8 @@ fn empty_cluster_with_the_old_id_keeps_the_backup_and_reports_the_clash() {
     cluster.start_degraded("belongs to an earlier cluster with the same id");
     assert!(files(&backup) == before);
     cluster.await_backup("", &["orders-0 0..3"], 0);
-    fs::remove_dir_all(&backup).unwrap();
+    // The broker writes a new backup as soon as the old one begins to vanish.
+    fs::rename(&backup, cluster.path(1, "earlier-backup")).unwrap();
     cluster.run("cluster health --wait 60s");
 }
 
