@@ -26,9 +26,9 @@ pub enum StorageError {
     /// A write was not attempted, because an earlier one found no space.
     #[error("the disk of the log directory {} is full", .0.display())]
     Full(PathBuf),
-    /// An earlier fault made the log read-only until the process restarts.
-    #[error("the log is offline after an earlier storage error")]
-    Offline,
+    /// An earlier fault, which the text describes, made the log read-only until the process restarts.
+    #[error("the log is offline: {0}")]
+    Offline(String),
 }
 
 impl StorageError {

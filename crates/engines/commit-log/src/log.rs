@@ -339,7 +339,7 @@ impl Log {
     }
 
     fn check_online(&self) -> Result<(), StorageError> {
-        if self.is_offline() { Err(StorageError::Offline) } else { Ok(()) }
+        self.shared.offline_cause.get().map_or(Ok(()), |cause| Err(StorageError::Offline(cause.clone())))
     }
 
     fn publish_segments(&mut self) {
@@ -521,7 +521,7 @@ fn new_view(
         unconfirmed_gap: Offset::MAX.0.into(),
         dirty_bytes: 0.into(),
         maintenance_at: i64::MIN.into(),
-        offline: false.into(),
+        offline_cause: Default::default(),
         integrity: Default::default(),
     };
     LogView { shared: Arc::new(shared) }

@@ -11,8 +11,8 @@ mod trailing_gap;
 
 use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -60,8 +60,8 @@ pub struct LogStatus {
     pub(crate) dirty_bytes: AtomicU64,
     /// The wall-clock time before which the log needs no maintenance. It may be too early, but never too late.
     pub(crate) maintenance_at: AtomicI64,
-    /// Set by a storage error, and never cleared.
-    pub(crate) offline: AtomicBool,
+    /// The first storage error, which has taken the log offline.
+    pub(crate) offline_cause: OnceLock<String>,
     /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
     pub(crate) is_tiered: AtomicBool,
     /// Whether the log is or was tiered, so that its first segment does not imply its log start offset.
@@ -143,7 +143,7 @@ impl LogStatus {
 
     /// The disk is not to be trusted any more.
     pub(crate) fn go_offline(&self, error: &StorageError) {
-        if !self.offline.swap(true, Ordering::AcqRel) {
+        if self.offline_cause.set(error.to_string()).is_ok() {
             tracing::error!(partition = %self.partition, %error, "taking the log offline after a storage error");
         }
     }
@@ -251,12 +251,12 @@ impl LogStatus {
 
     /// Whether a fault made the log unusable.
     pub fn is_offline(&self) -> bool {
-        self.offline.load(Ordering::Acquire)
+        self.offline_cause.get().is_some()
     }
 
     /// Takes the log offline: its directory has failed elsewhere.
     pub fn retire(&self) {
-        self.offline.store(true, Ordering::Release);
+        self.offline_cause.get_or_init(|| "its log directory has failed".to_owned());
     }
 
     pub fn limit(&self, limit: ReadLimit) -> Offset {

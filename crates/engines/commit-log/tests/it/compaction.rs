@@ -453,7 +453,8 @@ fn damage_is_not_taken_for_the_end_of_a_segment() {
 #[test]
 fn a_crash_while_cleaning_loses_no_key() {
     let run = |disk: &SimDisk, expected: &mut Option<Vec<Batch>>| -> Result<(), StorageError> {
-        let Ok(dir) = LogDir::open(context(disk.clone()), DIR) else { return Err(StorageError::Offline) };
+        let dir = LogDir::open(context(disk.clone()), DIR)
+            .map_err(|error| StorageError::Offline(error.to_string()))?;
         let mut log = dir.create_log(&tp(), ottla_model::Uuid::from_u128(1 << 80), settings(), NOW)?;
         for n in 0..60 {
             let batch = keyed(&format!("k{}", n % 5), (n % 4 != 3).then_some("some value"), Codec::None);

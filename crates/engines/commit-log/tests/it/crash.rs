@@ -28,9 +28,8 @@ struct Ledger {
 }
 
 fn run(disk: &SimDisk, ledger: &mut Ledger) -> Result<(), StorageError> {
-    let Ok(dir) = ottla_commit_log::LogDir::open(context(disk.clone()), DIR) else {
-        return Err(StorageError::Offline);
-    };
+    let dir = ottla_commit_log::LogDir::open(context(disk.clone()), DIR)
+        .map_err(|error| StorageError::Offline(error.to_string()))?;
     let mut log = dir.create_log(&tp(), ottla_model::Uuid::from_u128(1 << 80), settings(), NOW)?;
     sync(&mut log, SyncKind::Commit, ledger)?;
     ledger.created = true;
@@ -257,8 +256,8 @@ fn an_interrupted_recovery_leaves_no_hole() {
     damage_second_segment(&disk, |len| len - 10);
     let damaged = disk.crash(CrashImage::ProcessKilled);
     let recover = |disk: &SimDisk| {
-        let dir =
-            ottla_commit_log::LogDir::open(context(disk.clone()), DIR).map_err(|_| StorageError::Offline)?;
+        let dir = ottla_commit_log::LogDir::open(context(disk.clone()), DIR)
+            .map_err(|error| StorageError::Offline(error.to_string()))?;
         dir.load_all(1, &|_, _| Disposition::Load(settings.clone()), NOW)
     };
     let whole = damaged.crash(CrashImage::ProcessKilled);

@@ -495,12 +495,14 @@ fn a_fault_takes_the_log_offline_for_good() {
         let mut log = create(&dir, &config());
         stage(&mut log, batch(1, 100, 0), 0, CLIENT);
         disk.inject(fault);
-        assert_eq!(log.write_staged().unwrap_err().error_code().code(), 56);
+        let first = log.write_staged().unwrap_err();
+        assert_eq!(first.error_code().code(), 56);
         disk.heal();
         assert_eq!(log.log_end_offset(), Offset(0));
         let rejected =
             log.stage(ValidBatch::trusted(batch(1, 1, 0)), LeaderEpoch(0), CLIENT, NOW).unwrap_err();
         assert_eq!(rejected.error_code().code(), 56);
+        assert_eq!(rejected.to_string(), format!("the log is offline: {first}"));
         assert!(log.is_offline() && log.view().is_offline());
     }
     let disk = SimDisk::new();

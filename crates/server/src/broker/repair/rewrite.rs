@@ -36,5 +36,5 @@ pub(super) fn swap(
 pub(super) fn close_segments_below(handle: &PartitionHandle, offset: Offset) -> Result<Offset, StorageError> {
     handle
         .run_blocking(move |it| it.log.close_segments_below(offset, clock::now()))
-        .unwrap_or(Err(StorageError::Offline))
+        .unwrap_or_else(|| Err(StorageError::Offline("the replica has been stopped".to_owned())))
 }

@@ -207,7 +207,7 @@ impl Workload {
             Step::Maintain(ms) => {
                 self.now = self.now + ms;
                 self.journal.maintain(Monotonic(self.now.0));
-                self.journal.failure().map_or(Ok(()), |_| Err(StorageError::Offline))
+                self.journal.failure().map_or(Ok(()), |error| Err(StorageError::Offline(error.to_string())))
             }
         }
     }
@@ -294,7 +294,8 @@ fn key_of(offset: Offset) -> u8 {
 
 /// Loads the logs as a new process would.
 pub fn start(disk: &SimDisk) -> Result<Vec<Log>, StorageError> {
-    let dir = LogDir::open(context(disk.clone()), DIR).map_err(|_| StorageError::Offline)?;
+    let dir =
+        LogDir::open(context(disk.clone()), DIR).map_err(|error| StorageError::Offline(error.to_string()))?;
     Ok(dir.load_all(1, &|_, _| Disposition::Load(settings()), NOW)?.logs)
 }
 
