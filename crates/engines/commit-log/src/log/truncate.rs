@@ -96,6 +96,16 @@ impl Log {
         self.or_offline(result)
     }
 
+    /// Truncates fully, for a replica that may be elected. After a crash in between, the log still ends at `offset` or
+    /// later, so that it uses no offset again. This costs a checkpoint of the whole log directory.
+    pub fn restart_durably_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        self.check_online()?;
+        if self.log_end_offset() > Offset::ZERO {
+            self.or_offline(unless_disk_full(self.dir.raise_log_start(self.partition(), offset)))?;
+        }
+        self.truncate_fully_and_start_at(offset, now)
+    }
+
     /// Returns the end of the batches and of the damaged ranges of `segment` that are below `offset`.
     fn truncation_point(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Boundary, StorageError> {
         let mut scan = Origin::new(&self.view, segment).scan_from(offset + -1, Reads::SHORT)?;

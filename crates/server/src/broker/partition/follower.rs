@@ -103,7 +103,7 @@ impl Partition {
         self.check_follows(replicated.epoch)?;
         self.complete_truncations(now)?;
         if self.read_only.is_some() && self.starts_too_late(replicated.log_start, replicated.high_watermark) {
-            self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
+            self.restart_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
         if mem::replace(&mut self.replicated_in, replicated.epoch) != replicated.epoch {
@@ -156,6 +156,15 @@ impl Partition {
             && !(self.is_eligible && high_watermark > leader_start)
     }
 
+    /// Restarts the log empty at `offset`. Only a replica that may be elected pays for doing so durably, because a broker
+    /// that was down for long restarts most of its logs.
+    fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        match self.is_eligible || self.is_in_sync() {
+            true => self.log.restart_durably_at(offset, now),
+            false => self.log.truncate_fully_and_start_at(offset, now),
+        }
+    }
+
     /// Returns the end position of the log.
     pub fn follower_position(&self, epoch: LeaderEpoch) -> Result<FollowerLog, FollowError> {
         self.check_follows(epoch)?;
@@ -190,7 +199,7 @@ impl Partition {
                 if offset <= log_start && log_start > Offset::ZERO {
                     // Restart with an empty log. The leader's log start offset may be inside a batch, and that batch
                     // could not be appended to the remaining log.
-                    self.log.truncate_fully_and_start_at(log_start, now)?;
+                    self.restart_at(log_start, now)?;
                 } else {
                     self.truncate(offset, now)?;
                 }
@@ -203,7 +212,7 @@ impl Partition {
             Correction::BeginsAt(offset) => {
                 let partition = &self.handle.name;
                 info!(%partition, %offset, "log ends before the leader's log start offset: truncating fully");
-                self.log.truncate_fully_and_start_at(offset, now)?;
+                self.restart_at(offset, now)?;
             }
             // Skip the tiered records only once this broker knows that the topic is tiered. An untiered log starts at
             // its first segment, so it could not keep the leader's lower log start offset.

@@ -150,3 +150,20 @@ fn full_truncation_that_is_interrupted_at_any_step_is_no_loss() {
         }
     }
 }
+
+#[test]
+fn durable_restart_that_is_interrupted_at_any_step_never_lowers_the_log_end() {
+    let (original, _, log) = transactional_log(&settings());
+    let end = log.log_end_offset();
+    for (start, step) in
+        [end, Offset(100)].into_iter().flat_map(|start| (0..200).map(move |step| (start, step)))
+    {
+        let (disk, _dir, mut log) = restart(&original, &settings());
+        disk.inject(SimFault::StopAt(disk.operations() + step));
+        let restarted = log.restart_durably_at(start, NOW);
+        assert!(restarted.is_ok() || step < 199, "the steps do not cover the whole restart");
+        let (_, dir, log) = restart(&disk.crash(CrashImage::ProcessKilled), &settings());
+        assert!(dir.findings().is_empty(), "step {step}: {:?}", dir.findings());
+        assert!([end, start].contains(&log.log_end_offset()), "step {step}: {}", log.log_end_offset());
+    }
+}
