@@ -1,6 +1,7 @@
 //! The faults that take whole files from a host that is down: power failures, and an operator's changes to its disks.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use ottla_commit_log::disk::CrashImage;
 
@@ -46,6 +47,7 @@ pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]
         record(host, state, cause, before, &after);
         if cause == Cause::PowerFailure {
             super::damage::extend_past_synced_ends(host, state);
+            record_unlisted_logs(host, state);
         }
     }
     for partition in state.all_partitions() {
@@ -132,7 +134,9 @@ fn record(
         host.may_find_damage = true;
         // Nothing shows that a log has existed if a power failure came before it was listed.
         let had_power_failure = state.harms.of(host.id, partition).any(|it| it.cause == Cause::PowerFailure);
-        let cause = if had_power_failure && is_unlisted(host, &before, partition) {
+        let cause = if had_power_failure
+            && before.dir.parent().is_some_and(|dir| is_unlisted(host, dir, partition))
+        {
             Cause::PowerFailure
         } else {
             cause
@@ -158,9 +162,32 @@ fn record(
     }
 }
 
-/// Returns whether the directory of a log has a listing without it.
-fn is_unlisted(host: &Host, copy: &Copy, Partition { topic, index }: Partition) -> bool {
-    let listing = host.disk.inspect(&copy.dir.with_file_name(".ottla-checks"));
+/// Attributes to a power failure the logs that were removed before it, and were never listed. It could have taken them
+/// by itself, and leaves the same disk.
+fn record_unlisted_logs(host: &Host, state: &mut Combined) {
+    for partition in state.all_partitions() {
+        if is_fsync(state, partition) || !host.log_dirs().iter().all(|dir| is_unlisted(host, dir, partition))
+        {
+            continue;
+        }
+        let removed = state.harms.of(host.id, partition).find(|harm| {
+            harm.cause == Cause::LostDisk && matches!(harm.mark, Mark::End { has_started: false })
+        });
+        let Some(removed) = removed else { continue };
+        let harm = Harm {
+            offsets: removed.offsets.clone(),
+            cause: Cause::PowerFailure,
+            epochs: removed.epochs.clone(),
+            mark: Mark::End { has_started: false },
+            ..*removed
+        };
+        state.harms.add(harm);
+    }
+}
+
+/// Returns whether a log directory has a listing without the partition.
+fn is_unlisted(host: &Host, dir: &Path, Partition { topic, index }: Partition) -> bool {
+    let listing = host.disk.inspect(&dir.join(".ottla-checks"));
     listing.is_ok_and(|it| !String::from_utf8_lossy(&it).contains(&format!("log {topic} {index} ")))
 }
 
