@@ -1,6 +1,8 @@
 //! Decides whether retention allows a repair to drop the first batches of a log.
 
-use ottla_model::Millis;
+use std::ops::Range;
+
+use ottla_model::{Millis, Offset};
 
 /// The batches that a repair would drop.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,9 +28,18 @@ impl DroppedPrefix {
         self.has_undated_batch |= max_timestamp.0 < 0;
     }
 
-    /// Returns whether retention could delete these batches from a log of `log_bytes`.
-    pub fn is_past(&self, limits: RetentionLimits, log_bytes: i64, now: Millis) -> bool {
-        let exceeds_size = limits.bytes >= 0 && log_bytes - self.bytes >= limits.bytes;
+    /// Returns a lower bound of the bytes that remain of a log with these `segments`, each with its base offset and its
+    /// size, if it drops these batches, which have the offsets `dropped`. The earlier offsets are already deleted.
+    pub fn remaining_bytes(&self, segments: &[(Offset, u64)], dropped: Range<Offset>) -> i64 {
+        let bytes_from = |offset: Offset| -> i64 {
+            segments.iter().filter(|(base, _)| *base >= offset).map(|(_, bytes)| *bytes as i64).sum()
+        };
+        (bytes_from(dropped.start) - self.bytes).max(bytes_from(dropped.end))
+    }
+
+    /// Returns whether retention could delete these batches from a log that keeps `remaining_bytes`.
+    pub fn is_past(&self, limits: RetentionLimits, remaining_bytes: i64, now: Millis) -> bool {
+        let exceeds_size = limits.bytes >= 0 && remaining_bytes >= limits.bytes;
         let has_expired = limits.ms >= 0
             && !self.has_undated_batch
             && self.max_timestamp.is_none_or(|timestamp| now - timestamp > limits.ms);
@@ -45,7 +56,16 @@ mod tests {
     fn is_past(timestamps: &[i64], bytes: i64, ms: i64) -> bool {
         let mut prefix = DroppedPrefix::default();
         timestamps.iter().for_each(|timestamp| prefix.add(10, Millis(*timestamp)));
-        prefix.is_past(RetentionLimits { bytes, ms }, 100, Millis(1000))
+        let remaining = prefix.remaining_bytes(&[(Offset(0), 100)], Offset(0)..Offset(2));
+        prefix.is_past(RetentionLimits { bytes, ms }, remaining, Millis(1000))
+    }
+
+    #[test]
+    fn deleted_records_do_not_count_as_remaining() {
+        let mut prefix = DroppedPrefix::default();
+        prefix.add(20, Millis(0));
+        let segments = [(Offset(0), 100), (Offset(10), 30)];
+        assert_eq!(prefix.remaining_bytes(&segments, Offset(8)..Offset(10)), 30);
     }
 
     #[test]

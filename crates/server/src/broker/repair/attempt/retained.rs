@@ -3,6 +3,8 @@
 //! Each replica applies retention to its own segments, so a follower often starts later than its leader. The copy drops
 //! the local records before that start. It is therefore the last resort, and retention must allow their deletion.
 
+use std::ops::Range;
+
 use ottla_commit_log::{Damage, Repair, StorageError};
 use ottla_model::Offset;
 use ottla_record::Batches;
@@ -57,18 +59,21 @@ impl Attempt<'_> {
             Ok(config.cleanup_delete.then_some(limits))
         });
         let Ok(Some(limits)) = limits.await else { return false };
-        let Some(prefix) = run_long_here(|| self.read_prefix(end)) else { return false };
-        prefix.is_past(limits, self.handle.view().size_bytes() as i64, clock::now())
+        let dropped = self.handle.log_start_offset()..end;
+        let Some(prefix) = run_long_here(|| self.read_prefix(dropped.clone())) else { return false };
+        let remaining = prefix.remaining_bytes(&self.handle.view().segment_sizes(), dropped);
+        prefix.is_past(limits, remaining, clock::now())
     }
 
-    /// Measures the batches below `end`. Returns `None` unless all of them can be read.
-    fn read_prefix(&self, end: Offset) -> Option<DroppedPrefix> {
-        let (mut offset, mut prefix) = (self.handle.log_start_offset(), DroppedPrefix::default());
+    /// Measures the batches at these offsets. Returns `None` unless all of them can be read.
+    fn read_prefix(&self, Range { start, end }: Range<Offset>) -> Option<DroppedPrefix> {
+        let (mut offset, mut prefix) = (start, DroppedPrefix::default());
         while offset < end {
             let from = offset;
             let bytes = self.handle.read_bytes(from, READ_BYTES).ok()?;
             for batch in Batches::new(bytes).map_while(Result::ok) {
-                if batch.header.base_offset < end {
+                // A batch without records, as an accepted loss leaves it, has no timestamp and nothing to keep.
+                if batch.header.base_offset < end && batch.header.record_count > 0 {
                     prefix.add(batch.bytes.len(), batch.header.max_timestamp);
                 }
                 offset = batch.header.next_offset();
