@@ -211,8 +211,9 @@ impl DirShared {
             self.logs.lock().values().map(|log| (log.clone(), log.log_start_offset())).collect();
         let starts = self.published(|log| {
             let first = log.segments.load().first().map(|first| first.base_offset)?;
-            Some(log.get(&log.log_start))
-                .filter(|start| *start > first || log.stores_log_start() && !log.is_start_assumed())
+            let pending = log.get(&log.pending_start);
+            let is_needed = pending > Offset::ZERO || log.stores_log_start() && !log.is_start_assumed();
+            Some(log.get(&log.log_start).max(pending)).filter(|start| *start > first || is_needed)
         });
         self.write_checks(&starts, None)?;
         self.write_offsets(LOG_START_CHECKPOINT, &starts)?;

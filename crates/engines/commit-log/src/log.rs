@@ -511,6 +511,7 @@ fn new_view(
         segments: ArcSwap::from_pointee(segments),
         epochs: ArcSwap::from_pointee(EpochCache::default()),
         log_start: log_start.0.into(),
+        pending_start: 0.into(),
         is_tiered: false.into(),
         stores_log_start: false.into(),
         is_start_assumed: false.into(),

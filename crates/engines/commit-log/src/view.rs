@@ -60,6 +60,8 @@ pub struct LogStatus {
     pub(crate) dirty_bytes: AtomicU64,
     /// The wall-clock time before which the log needs no maintenance. It may be too early, but never too late.
     pub(crate) maintenance_at: AtomicI64,
+    /// The offset at which the log is restarting, or 0. Checkpoints keep it until the restart is durable.
+    pub(crate) pending_start: AtomicI64,
     /// The first storage error, which has taken the log offline.
     pub(crate) offline_cause: OnceLock<String>,
     /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.

@@ -111,7 +111,9 @@ impl Log {
         self.keep_unknown_end()?;
         let log_start = if self.is_tiered() { start.log_start.min(start.offset) } else { start.offset };
         let mut restart = || {
-            self.checkpoint_log_start(log_start)?;
+            if self.stores_log_start() {
+                self.store_pending_start(log_start)?;
+            }
             self.remove_all(start.offset)?;
             self.epochs = EpochCache::new(start.epochs.clone());
             self.epochs.truncate_from_end(start.offset);

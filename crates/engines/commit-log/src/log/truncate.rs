@@ -88,7 +88,8 @@ impl Log {
     /// Removes everything; the log is empty and begins and ends at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
-        let removed = self.checkpoint_log_start(offset).and_then(|()| self.remove_all(offset));
+        let stored = if self.stores_log_start() { self.store_pending_start(offset) } else { Ok(()) };
+        let removed = stored.and_then(|()| self.remove_all(offset));
         // After a crash, a higher checkpoint would hide the records that are appended next.
         let lowered =
             removed.and_then(|()| unless_disk_full(self.dir.lower_log_start(self.partition(), offset)));
@@ -101,9 +102,15 @@ impl Log {
     pub fn restart_durably_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
         if self.log_end_offset() > Offset::ZERO {
-            self.or_offline(unless_disk_full(self.dir.raise_log_start(self.partition(), offset)))?;
+            self.or_offline(self.store_pending_start(offset))?;
         }
         self.truncate_fully_and_start_at(offset, now)
+    }
+
+    /// Stores the log start offset of a restart. Other threads' checkpoints keep it until [`Self::restart_at`] is done.
+    pub(super) fn store_pending_start(&self, offset: Offset) -> Result<(), StorageError> {
+        self.shared.pending_start.store(offset.0, Ordering::Release);
+        unless_disk_full(self.dir.raise_log_start(self.partition(), offset))
     }
 
     /// Returns the end of the batches and of the damaged ranges of `segment` that are below `offset`.
@@ -229,7 +236,9 @@ impl Log {
         self.complete_changes();
         self.forget_truncated_gaps()?;
         let path = self.path.clone();
-        self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
+        self.dir.context.files.disk().sync_dir(&path).during("sync", || path)?;
+        self.shared.pending_start.store(0, Ordering::Release);
+        Ok(())
     }
 
     /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.

@@ -158,12 +158,18 @@ fn durable_restart_that_is_interrupted_at_any_step_never_lowers_the_log_end() {
     for (start, step) in
         [end, Offset(100)].into_iter().flat_map(|start| (0..200).map(move |step| (start, step)))
     {
-        let (disk, _dir, mut log) = restart(&original, &settings());
+        let (disk, dir, mut log) = restart(&original, &settings());
         disk.inject(SimFault::StopAt(disk.operations() + step));
         let restarted = log.restart_durably_at(start, NOW);
+        let killed = disk.crash(CrashImage::ProcessKilled);
+        // Another thread may write the checkpoint at any step.
+        disk.heal();
+        dir.checkpoint_log_starts().unwrap();
         assert!(restarted.is_ok() || step < 199, "the steps do not cover the whole restart");
-        let (_, dir, log) = restart(&disk.crash(CrashImage::ProcessKilled), &settings());
-        assert!(dir.findings().is_empty(), "step {step}: {:?}", dir.findings());
-        assert!([end, start].contains(&log.log_end_offset()), "step {step}: {}", log.log_end_offset());
+        for image in [killed, disk.crash(CrashImage::ProcessKilled)] {
+            let (_, dir, log) = restart(&image, &settings());
+            assert!(dir.findings().is_empty(), "step {step}: {:?}", dir.findings());
+            assert!([end, start].contains(&log.log_end_offset()), "step {step}: {}", log.log_end_offset());
+        }
     }
 }

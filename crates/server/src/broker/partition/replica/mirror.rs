@@ -211,7 +211,7 @@ impl Partition {
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         match cut {
             Cut::At(offset) => self.log.truncate_to(offset, clock::now())?,
-            Cut::Restart(offset) => self.log.truncate_fully_and_start_at(offset, clock::now())?,
+            Cut::Restart(offset) => self.log.restart_durably_at(offset, clock::now())?,
         }
         self.log.become_leader(epoch);
         let offsets = self.log_offsets();
