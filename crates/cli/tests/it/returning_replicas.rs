@@ -207,7 +207,8 @@ fn damage_beside_a_later_start(leader_config: &str) -> Cluster {
 
     until(|| {
         damage_in_place(&cluster);
-        run(&cluster.bootstrap(), "scrub run c");
+        // Without the wait, the next round could damage the repaired file.
+        run(&cluster.bootstrap(), "scrub run c --wait");
         cluster.log(4).contains("found damage")
     });
     until(|| ["repaired a", "records are lost"].iter().any(|it| cluster.log(4).contains(it)));
