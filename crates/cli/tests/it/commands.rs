@@ -12,17 +12,28 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::records::group::{
     GroupRecordKey, GroupRecordValue, ShareGroupMetadataKey, ShareGroupMetadataValue,
 };
-use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
+use ottla_testing::{ErrorCode, Fault, TestBroker, TestBrokerBuilder, TestCluster};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
 use crate::{stderr, stdout};
 
 pub fn broker() -> TestBroker {
+    block_on(builder().start())
+}
+
+/// Starts a [`broker`] on ports that no other test can take while it is stopped.
+pub fn stoppable_broker() -> TestBroker {
+    let [plain, controller] = ottla_ports::free_ports().expect("find free ports");
+    let listeners = format!("PLAINTEXT://{plain},CONTROLLER://{controller}");
+    block_on(builder().property("listeners", listeners).start())
+}
+
+fn builder() -> TestBrokerBuilder {
     let builder = TestBroker::builder().property("group.initial.rebalance.delay.ms", 0);
     // A member of a share group gets its partitions with its second heartbeat.
     let builder = builder.property("group.share.min.heartbeat.interval.ms", 100);
-    block_on(builder.property("group.share.heartbeat.interval.ms", 100).start())
+    builder.property("group.share.heartbeat.interval.ms", 100)
 }
 
 /// Builds a command like [`with_notes`] that prints no notes, because a busy machine would add some about waiting.

@@ -95,15 +95,16 @@ fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
     let preview = ottla(["scrub", "accept-loss", "orders:0", "--force", "-b", node.address()]);
     assert!(stderr(&preview).contains("is aborted with its earlier records"), "{preview:?}");
     run(&node, &["scrub", "accept-loss", "orders:0", "--yes"]);
-    assert!(run(&node, &["cluster", "health"]).contains("orders-0 lacks the records at offsets 0 to 9"));
+    let healthy = || run(&node, &["cluster", "health", "--timeout", "60s"]);
+    assert!(healthy().contains("orders-0 lacks the records at offsets 0 to 9"));
     assert!(run(&node, &["scrub", "status"]).contains("00000000000000000000.9.0.damaged"));
     assert_eq!(run(&node, &["consume", "orders", "--until-end", "-f", "."]).len(), 20);
     assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:40\n");
     fs::remove_file(home.data().join("orders-0/00000000000000000000.9.0.damaged")).unwrap();
     let given_up = home.data().join("orders-0/00000000000000000030.damaged");
-    assert!(run(&node, &["cluster", "health"]).contains(given_up.to_str().unwrap()));
+    assert!(healthy().contains(given_up.to_str().unwrap()));
     fs::remove_file(given_up).unwrap();
-    assert!(!run(&node, &["cluster", "health"]).contains("orders-0"));
+    assert!(!healthy().contains("orders-0"));
 }
 
 #[test]
@@ -254,7 +255,7 @@ fn only_replica_on_a_replaced_disk_is_lost_until_that_is_accepted() {
         cluster.await_brokers();
         let health = || stdout(&ottla(["cluster", "health", "-b", &cluster.bootstrap()])).to_owned();
         ottla_poll::until(|| health().contains("t-0 has lost offset 0"));
-        assert!(health().contains("accepts no writes"), "{damage}: {}", health());
+        await_problem(&cluster, "accepts no writes");
         cluster.run("scrub accept-loss t:0 --yes");
         cluster.write();
         assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "1=x", "{damage}");

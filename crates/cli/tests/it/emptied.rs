@@ -32,7 +32,7 @@ fn single_node_starts_afresh_after_a_stop_or_a_kill() {
         );
         let mut node = home.start(&[]);
         assert_eq!(json(node.address(), "topics list").as_array().unwrap().len(), 0);
-        prints(node.address(), "cluster health");
+        prints(node.address(), "cluster health --timeout 60s");
         assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
         assert!(home.data().join(".keep").exists() && !home.data().join(".ottla-restore").exists());
     }

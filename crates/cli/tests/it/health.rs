@@ -6,7 +6,7 @@ use ottla_client::blocking::block_on;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::Value;
 
-use crate::commands::{command, json, prints, remarks, run, start, terminate, with_notes};
+use crate::commands::{command, json, prints, remarks, run, start, stoppable_broker, terminate, with_notes};
 use crate::{stderr, stdout};
 
 #[test]
@@ -41,7 +41,7 @@ fn health_succeeds_only_with_a_quorum_and_enough_brokers() {
 
 #[test]
 fn health_keeps_waiting_for_a_cluster_that_is_down_and_then_exits_with_3() {
-    let mut broker = block_on(TestBroker::start());
+    let mut broker = stoppable_broker();
     let bootstrap = broker.bootstrap_servers();
     block_on(broker.stop());
     let output =
@@ -67,7 +67,7 @@ fn note_keeps_the_status_and_disappears_after_its_command() {
 
 #[test]
 fn watch_keeps_reporting_when_the_cluster_stops() {
-    let mut broker = block_on(TestBroker::start());
+    let mut broker = stoppable_broker();
     let bootstrap = broker.bootstrap_servers();
     let mut child = command(&bootstrap, "cluster health --watch 250ms --output json").spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().take(100);

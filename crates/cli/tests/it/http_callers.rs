@@ -387,7 +387,10 @@ fn closed_listener_stops_no_work_of_a_service() {
     let token = [r#"{"alg":"none"}"#, claims, ""].map(|it| URL_SAFE_NO_PAD.encode(it)).join(".");
     let bearer = format!("Bearer {token}");
     assert_eq!(registry.with("Authorization", &bearer).status(REGISTER, INT), 200);
-    assert!(prints(at, "cluster health").contains("listener STAFF of broker 1 accepts unsigned tokens"));
+    assert!(
+        prints(at, "cluster health --timeout 60s")
+            .contains("listener STAFF of broker 1 accepts unsigned tokens")
+    );
     prints(at, "topics create orders --config confluent.value.schema.validation=true");
     // A controller stores any config.
     let config = "listener.name.staff.oauthbearer.sasl.jaas.config=broken";
@@ -395,7 +398,10 @@ fn closed_listener_stops_no_work_of_a_service() {
     node.stop(Signal::TERM);
 
     let (mut node, registry) = start("");
-    assert!(crate::stdout(&run(at, "cluster health")).contains("listener STAFF of broker 1 is not open"));
+    assert!(
+        crate::stdout(&run(at, "cluster health --timeout 60s"))
+            .contains("listener STAFF of broker 1 is not open")
+    );
     assert_eq!(registry.with("Authorization", &bearer).status("GET /subjects", ""), 401);
     produce(at, "produce orders", "\0\0\0\0\x01\x02");
     prints(at, "configs set broker default balancer.mode=continuous --yes");

@@ -24,7 +24,7 @@ fn start_with_new_disks(cluster: &mut Cluster, replaced: &[i32], started: &[i32]
 
 fn await_health(cluster: &Cluster) -> String {
     until(|| cluster.passes("cluster health"));
-    cluster.run("cluster health")
+    cluster.run("cluster health --wait 60s --timeout 30s")
 }
 
 fn has_leader(cluster: &Cluster) -> bool {

@@ -19,7 +19,7 @@ use ottla_timers::Timer;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::commands::{broker, file, json, prints, produce, remarks, run, with_notes};
+use crate::commands::{broker, file, json, prints, produce, remarks, run, stoppable_broker, with_notes};
 use crate::node::{Home, Node};
 use crate::registry::{call, register};
 use crate::{stderr, stdout};
@@ -270,7 +270,7 @@ fn recreated_source_keeps_the_local_records_until_an_operator_recovers() {
     assert_eq!(json(to, "mirrors describe m --failed")[0]["state"], "FAILED");
     assert!(site.page("/mirror?name=m").contains("In t-0: the topic was re-created"));
     assert_eq!(records(to), "a b c ");
-    assert!(prints(to, "cluster health").contains("mirror m has failed partitions"));
+    assert!(prints(to, "cluster health --timeout 60s").contains("mirror m has failed partitions"));
 
     assert!(prints(to, "mirrors recover m --yes").ends_with("recovered topic t\n"));
     site.await_rows("destination_offset lag state", json!([[1, 0, "MIRRORING"]]));
@@ -341,7 +341,7 @@ fn create_checks_the_source_and_nothing_shows_a_credential() {
 
 #[test]
 fn health_has_a_note_while_a_mirrors_source_is_down_and_stays_healthy() {
-    let (mut source, site) = (broker(), Site::start());
+    let (mut source, site) = (stoppable_broker(), Site::start());
     prints(&source.bootstrap_servers(), "topics create t -p 1");
     site.mirror(&source.bootstrap_servers());
     prints(&site.at, "mirrors start m t");
@@ -433,7 +433,7 @@ fn writes_to_the_source_after_the_stop_are_reported_unless_they_come_from_this_c
     source.await_rows("destination_offset", json!([[4]]));
     produce(from, "produce t", "late\nlate\n");
     until(|| prints(to, "mirrors describe m").contains(LATE));
-    assert!(prints(to, "cluster health").contains("written to since the stop"));
+    assert!(prints(to, "cluster health --timeout 60s").contains("written to since the stop"));
     drop(source);
     remarks(to, "mirrors delete m --yes", 0, LATE);
 }

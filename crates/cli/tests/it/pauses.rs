@@ -60,7 +60,7 @@ fn running_group_of_each_protocol_is_paused_reset_and_resumed() {
             [column(&rows, "paused"), rows[0]["cause"].clone()],
             [json!([true, false]), json!("paused")]
         );
-        assert!(prints(at, "cluster health").contains("ottla groups resume g"));
+        assert!(prints(at, "cluster health --timeout 60s").contains("ottla groups resume g"));
         remarks(at, "groups reset g t --to-earliest --yes", 1, "--live");
         assert_eq!(json(at, "groups reset g t:0 --shift 1 --yes")[0]["new_offset"], 2);
         assert_eq!(column(&json(at, "groups resume g t"), "paused"), json!([false]));

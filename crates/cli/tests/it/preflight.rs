@@ -11,7 +11,7 @@ use ottla_testing::{ErrorCode, Fault, TestCluster};
 use serde_json::Value;
 
 use crate::balancer::cluster;
-use crate::commands::{broker, file, prints, run};
+use crate::commands::{broker, file, prints, run, stoppable_broker};
 use crate::node::Home;
 use crate::server_check::{PROPERTIES, contents, formatted};
 use crate::{stderr, stdout};
@@ -56,7 +56,7 @@ fn cluster_is_ready_until_a_replica_is_missing() {
 
 #[test]
 fn cluster_is_not_ready_if_it_denies_a_request_or_cannot_be_reached() {
-    let mut broker = broker();
+    let mut broker = stoppable_broker();
     let at = broker.bootstrap_servers();
     let _fault =
         broker.inject(Fault::on(ApiKey::DescribeConfigs).error(ErrorCode::ClusterAuthorizationFailed));

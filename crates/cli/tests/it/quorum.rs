@@ -86,7 +86,10 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
     old.stop(Signal::KILL);
 
     let (mut new, new_directory, _home) = start();
-    remarks(&bootstrap, "quorum add-voter 4", 1, &format!("has the former directory {old_directory}"));
+    // The command overlooks an observer that does not fetch within its one second of observation.
+    let cause = format!("has the former directory {old_directory}");
+    let output = until_value(|| run(&bootstrap, "quorum add-voter 4"), |it| stderr(it).contains(&cause));
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
     until(|| readiness(&new, "") == 200);
     assert_eq!(readiness(&new, "?in-sync=true"), 503);
     change(&bootstrap, "quorum remove-voter 4 --yes");
@@ -104,8 +107,8 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
 
 #[test]
 fn recover_rejects_running_nodes_and_turns_a_static_quorum_into_one_voter() {
-    let (home, other) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let [own] = ottla_ports::free_ports().unwrap();
+    let [own, second] = ottla_ports::free_ports().unwrap();
+    let (home, other) = (Home::new(), TcpListener::bind(second).unwrap());
     let configure = |more_voters: &str| {
         let properties = format!(
             "node.id=1\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
@@ -129,7 +132,7 @@ fn recover_rejects_running_nodes_and_turns_a_static_quorum_into_one_voter() {
     rejects("--yes", 1, "data is locked");
     assert!(node.stop(Signal::TERM).success());
 
-    configure(&format!(",2@{}", other.local_addr().unwrap()));
+    configure(&format!(",2@{second}"));
     let files = || shell("find data | sort; find data -type f -exec cksum {} + | sort").stdout;
     let before = files();
     let position = shell("ottla quorum recover p --dry-run --output json -b unused").stdout;

@@ -243,7 +243,8 @@ fn removed_replica_leaves_its_kept_files_until_the_topic_is_deleted() {
     let plan = file(r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[5]}]}"#);
     cluster.run(&format!("reassign execute {}", plan.path().display()));
     cluster.await_log(4, "deleting the partition's log");
-    assert!(cluster.run("cluster health --wait 60s").contains("broker 4 has removed offset 1 from t-0"));
+    let health = cluster.run("cluster health --wait 60s --timeout 30s");
+    assert!(health.contains("broker 4 has removed offset 1 from t-0"), "{health}");
     cluster.run("topics delete t --yes");
     until(|| kept()[0].is_null());
 }

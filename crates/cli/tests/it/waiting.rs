@@ -10,7 +10,7 @@ use ottla_timers::Timer;
 use rustix::process::Signal;
 use tokio::net::TcpSocket;
 
-use crate::commands::{broker, prints, remarks, with_notes};
+use crate::commands::{broker, prints, remarks, stoppable_broker, with_notes};
 use crate::node::Node;
 
 /// Starts a command whose stderr the test follows.
@@ -108,7 +108,7 @@ fn producer_reports_its_last_failure_and_a_signal_while_it_waits() {
 
 #[test]
 fn consumer_reports_a_stopped_broker_and_its_return() {
-    let mut broker = broker();
+    let mut broker = stoppable_broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "produce t --value a --create");
     let mut consumer = with_notes(&bootstrap, "consume t -n 2").spawn().unwrap();

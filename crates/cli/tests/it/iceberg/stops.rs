@@ -30,7 +30,8 @@ fn table_continues_once_an_outdated_version_is_no_longer_served() {
     assert!(!newest.exists());
     fs::rename(aside, newest).unwrap();
     writer.wait_for("the table continues");
-    assert_eq!(lake.values(), "a b c");
+    // The writer may log that before it has learned of the new record.
+    until(|| lake.values() == "a b c");
     until(|| lake.command("status FILE").output().unwrap().status.success());
 }
 
