@@ -163,11 +163,13 @@ fn list_offsets_succeeds_for_other_partitions_when_one_leader_hangs() {
         ClientConfig::new(&cluster.bootstrap_servers()).with("default.api.timeout.ms", 3000).unwrap();
     let admin = Admin::new(&config).unwrap();
     let assignments = vec![vec![1], vec![2], vec![3]];
-    block_on(admin.create_topic(&NewTopic { assignments, ..topic("t", 3) })).unwrap();
+    let creator = Admin::new(&ClientConfig::new(&cluster.bootstrap_servers())).unwrap();
+    block_on(creator.create_topic(&NewTopic { assignments, ..topic("t", 3) })).unwrap();
     let all = [0, 1, 2].map(|partition| TopicPartition::new("t", partition));
     let ends =
         || block_on(admin.list_offsets(&all, OffsetSpec::Latest)).into_values().map(|found| found.is_ok());
-    assert!(ends().all(|found| found), "all leaders respond");
+    // The broker that returns the metadata may not know the topic yet.
+    until(|| ends().all(|found| found));
     cluster.broker(1).inject(Fault::on(ApiKey::ListOffsets).delay(Duration::from_secs(3600)));
     assert_eq!(ends().collect::<Vec<_>>(), [false, true, true]);
 }

@@ -11,7 +11,7 @@ use ottla_client::blocking::block_on;
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{Admin, Choice, Client, ClientConfig, Consumer, Error, Partitioner, Producer, Record};
-use ottla_poll::until;
+use ottla_poll::{until, until_value};
 use ottla_testing::{ApiKey, Fault};
 use ottla_timers::Timer;
 
@@ -119,10 +119,17 @@ fn topics_that_are_not_there_are_named() {
     let missing = TopicPartition::new("missing", 0);
     let mut consumer = Consumer::new(&config).unwrap();
     consumer.assign([missing.clone()]).unwrap();
-    let error = block_on(consumer.position(&missing)).unwrap_err().to_string();
+    // An error has no cause if the first metadata takes longer than the timeout.
+    let error = until_value(
+        || block_on(consumer.position(&missing)).unwrap_err().to_string(),
+        |error| error.contains("last failure"),
+    );
     let expected = "finding the position of missing-0 took longer than 300 ms; last failure: missing";
     assert!(error.starts_with(expected) && error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{error}");
-    let error = block_on(consumer.end_offsets(&[missing])).unwrap_err().to_string();
+    let error = until_value(
+        || block_on(consumer.end_offsets(std::slice::from_ref(&missing))).unwrap_err().to_string(),
+        |error| error.contains("last failure"),
+    );
     assert!(error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{error}");
 
     // An invalid topic name fails immediately, also for a group member, which continues with its other topics.

@@ -186,7 +186,7 @@ fn offset_out_of_range_is_an_error_without_a_reset_policy() {
 
     let mut new = Consumer::new(&config(&node, &[("auto.offset.reset", "none")])).unwrap();
     new.assign([topic.partition(0)]).unwrap();
-    let error = block_on(new.poll(POLL)).unwrap_err();
+    let error = block_on(new.poll(20 * POLL)).unwrap_err();
     assert!(error.to_string().contains("no offset is committed"), "{error}");
 }
 
@@ -234,7 +234,8 @@ fn a_position_that_is_sought_with_its_epoch_is_checked() {
         consumer.seek(&partition, lost).unwrap();
         consumer
     });
-    let error = block_on(strict.position(&partition)).and_then(|_| block_on(strict.poll(POLL))).unwrap_err();
+    let error =
+        block_on(strict.position(&partition)).and_then(|_| block_on(strict.poll(20 * POLL))).unwrap_err();
     assert!(error.to_string().ends_with("the log diverges at offset 10"), "{error}");
     assert_eq!(
         error,

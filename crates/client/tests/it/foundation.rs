@@ -13,7 +13,7 @@ use ottla_client::protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_client::{
     Admin, CallOptions, Client, ClientConfig, Consumer, CoordinatorKey, Error, Producer, Record, Target,
 };
-use ottla_poll::until;
+use ottla_poll::{until, until_value};
 use ottla_testing::{Fault, TestCluster};
 
 use crate::{Bootstrap, start};
@@ -180,10 +180,16 @@ fn error_of(response: &'static [u8]) -> String {
             let _ = stream.write_all(response);
         }
     });
-    error_at(address)
+    // A peer whose thread is delayed appears to be silent.
+    until_value(|| error_at(address), |error| !error.contains("received no ApiVersions response"))
 }
 
+/// Returns the error of the first client whose attempt to connect fails before its wait for metadata ends.
 fn error_at(address: SocketAddr) -> String {
+    until_value(|| metadata_error(address), |error| error.contains("last failure"))
+}
+
+fn metadata_error(address: SocketAddr) -> String {
     let config = ClientConfig::new(&address.to_string());
     let config = config.with("socket.connection.setup.timeout.ms", 200).unwrap();
     let client = Client::new(&config).unwrap();

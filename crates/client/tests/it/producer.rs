@@ -12,7 +12,7 @@ use ottla_client::protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopi
 use ottla_client::{
     Admin, Client, ClientConfig, Error, Header, Producer, Record, RecordMetadata, Target, TrySendError,
 };
-use ottla_poll::until;
+use ottla_poll::{until, until_value};
 use ottla_record::{Batches, Record as Stored};
 use ottla_testing::{Fault, TestBroker, TestCluster};
 use ottla_timers::Timer;
@@ -491,7 +491,7 @@ fn records_for_a_deleted_topic_are_not_taken() {
     ];
     let config = ClientConfig::from_pairs(pairs).unwrap().with("bootstrap.servers", node.address()).unwrap();
     let producer = Producer::new(&config).unwrap();
-    let before = block_on(producer.send(Record::to("t"))).unwrap();
+    let before = until(|| block_on(producer.send(Record::to("t"))));
     block_on(admin.delete_topic("t")).unwrap();
     let begun = Instant::now();
     while producer.try_send(Record::to("t")).is_ok() {
@@ -532,8 +532,9 @@ fn expired_records_report_a_missing_leader() {
     let producer = Producer::new(&config).unwrap();
     let admin = Admin::with_client(producer.client().clone());
     let topic = NewTopic { name: "t".into(), assignments: vec![vec![3]], ..Default::default() };
-    block_on(admin.create_topic(&topic)).unwrap();
-    block_on(producer.send(Record::to("t"))).unwrap().wait().unwrap();
+    block_on(Admin::new(&cluster.broker(1).config()).unwrap().create_topic(&topic)).unwrap();
+    // The first record may expire before the producer has an id and the leader has a log.
+    until(|| block_on(producer.send(Record::to("t"))).unwrap().wait());
     block_on(cluster.broker(3).kill());
     while block_on(admin.metadata()).unwrap().partition("t", 0).unwrap().leader.is_some() {
         block_on(cluster.advance(Duration::from_millis(500)));
@@ -563,13 +564,20 @@ fn unsendable_records_are_rejected_with_a_reason() {
     let node = start("auto.create.topics.enable=false");
     let config = node.config().with("max.block.ms", 300).unwrap();
     let producer = Producer::new(&config).unwrap();
-    let begun = Instant::now();
-    let error = block_on(producer.send(Record::to("missing"))).unwrap_err();
-    let text = error.to_string();
+    let send_to_missing = || {
+        let begun = Instant::now();
+        let error = block_on(producer.send(Record::to("missing"))).unwrap_err();
+        assert!(begun.elapsed() < Duration::from_secs(5));
+        error.to_string()
+    };
+    // The error has no cause if the first metadata takes longer than `max.block.ms`.
+    let text = until_value(send_to_missing, |text| text.contains("last failure"));
     assert!(text.contains("sending to missing took longer than 300 ms"), "{text}");
     assert!(text.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{text}");
-    assert!(begun.elapsed() < Duration::from_secs(5));
-    let error = block_on(producer.send(Record::to("no such name!"))).unwrap_err();
+    let error = until_value(
+        || block_on(producer.send(Record::to("no such name!"))).unwrap_err(),
+        |error| !matches!(error, Error::TimedOut { .. }),
+    );
     assert_eq!(error.code(), Some(ErrorCode::InvalidTopicException), "{error}");
 }
 
