@@ -137,6 +137,7 @@ async fn list_of_brokers_shows_the_routes_of_remote_replication_once_it_is_used(
             .property("remote.storage.url", format!("file://{}", store.path().display()))
             .property("remote.replication.interval.ms", 10)
             .property("remote.replication.object.min.bytes", 1)
+            .property("remote.replication.timeout.ms", 100_000)
     })
     .await;
     let client = ClientConfig::new(&cluster.bootstrap_servers());

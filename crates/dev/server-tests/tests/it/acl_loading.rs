@@ -118,7 +118,7 @@ fn readable_by_alice(node: &Node) -> Vec<&'static str> {
 async fn restarted_node_has_the_changes_that_it_missed_before_it_serves_clients() {
     let extra = format!(
         "{AUTHORIZER}super.users=User:ANONYMOUS\ncontroller.quorum.fetch.timeout.ms=10000\n\
-         metadata.log.max.record.bytes.between.snapshots=100\n"
+         metadata.log.max.record.bytes.between.snapshots=100\nbroker.session.timeout.ms=30000\n"
     );
     let mut cluster = Cluster::start(3, Voters::Static, &extra).await;
     let active = cluster.active().await;

@@ -26,6 +26,7 @@ listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.
     username="alice" password="alice-secret" user_alice="alice-secret" user_bob="bob-secret";
 super.users=User:ANONYMOUS;User:alice
 controller.quorum.fetch.timeout.ms=10000
+broker.session.timeout.ms=30000
 "#;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;

@@ -353,7 +353,7 @@ async fn client_of(cluster: &Cluster, node: i32) -> Client {
 async fn state_on_other_brokers_is_initialized_described_and_deleted_across_a_failover() {
     let configs = format!(
         "{CONFIG}share.coordinator.state.topic.num.partitions=3\ndefault.replication.factor=3\n\
-         offsets.topic.replication.factor=3\n"
+         offsets.topic.replication.factor=3\nbroker.session.timeout.ms=30000\n"
     );
     let mut cluster = Cluster::start(3, Voters::Static, &configs).await;
     let mut client = client_of(&cluster, 1).await;

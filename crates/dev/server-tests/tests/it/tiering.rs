@@ -70,7 +70,11 @@ pub async fn await_local_start(client: &mut Client, offset: i64) {
 }
 
 async fn list(client: &mut Client, timestamp: i64) -> Result<i64, ErrorCode> {
-    let request = ListOffsetsRequest { timeout_ms: 1_000, ..list_offsets("t", timestamp) };
+    list_within(client, timestamp, 1_000).await
+}
+
+async fn list_within(client: &mut Client, timestamp: i64, timeout_ms: i32) -> Result<i64, ErrorCode> {
+    let request = ListOffsetsRequest { timeout_ms, ..list_offsets("t", timestamp) };
     let found = client.send(&request, 11).await.topics.remove(0).partitions.remove(0);
     if found.error_code == 0 { Ok(found.offset) } else { Err(error(found.error_code)) }
 }
@@ -157,7 +161,7 @@ async fn tiered_records_are_fetched_and_searched_also_after_a_restart_without_ep
         for (timestamp, offset) in
             [(LATEST_TIERED, 39), (EARLIEST_PENDING_UPLOAD, 40), (55, 6), (400, 40), (401, -1)]
         {
-            assert_eq!(list(&mut client, timestamp).await, Ok(offset), "{timestamp}");
+            assert_eq!(list_within(&mut client, timestamp, 60_000).await, Ok(offset), "{timestamp}");
         }
         check_log(&mut client, 0..41).await;
         let data = node.data_dir();

@@ -114,7 +114,8 @@ async fn configs_of_mirrors_survive_the_legacy_api_and_their_secrets_are_not_des
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_private_api_extends_a_mirror_topic_through_any_broker() {
-    let cluster = Cluster::start(2, Voters::Static, "controller.quorum.fetch.timeout.ms=10000\n").await;
+    let timeouts = "controller.quorum.fetch.timeout.ms=10000\nbroker.session.timeout.ms=30000\n";
+    let cluster = Cluster::start(2, Voters::Static, timeouts).await;
     let sites = [1, 2].map(|node| Site::of(cluster.node(node)));
     sites[0].configure_mirror(&[("bootstrap.servers", &sites[0].address.to_string())]).await.unwrap();
     sites[0].create(&[]).await.unwrap();

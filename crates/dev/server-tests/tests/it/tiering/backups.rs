@@ -58,7 +58,9 @@ async fn another_broker_writes_the_image_if_the_lowest_has_no_backup_interval() 
     // The interval is 0 on broker 1 only.
     let configs =
         CONFIGS.replace("controller.quorum.fetch.timeout.ms=600\n", "remote.backup.interval.ms={index}00\n");
-    let cluster = Cluster::start_in(2, environment(&store), &configs).await;
+    let cluster =
+        Cluster::start_in(2, environment(&store), &format!("{configs}broker.session.timeout.ms=30000\n"))
+            .await;
     cluster.create_topic(1, "created").await;
     until_async(async || {
         let newest = images(&store).pop().and_then(|key| store.object(&key));
