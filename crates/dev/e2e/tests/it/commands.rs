@@ -419,10 +419,10 @@ fn moves_and_voters() -> Result<()> {
             "ottla reassign list | tail -n 1 | tr -s ' ' | cut -d ' ' -f -5",
             "cmd-c 0 1,3,2 3 2\n",
         )?;
-        // The progress bar on a terminal counts bytes.
+        // The progress bar on a terminal counts bytes. Tests that run as a background job inherit an ignored SIGINT.
         lines.run(
             "(until grep -qs 'iB copied' said; do sleep 0.1; done; printf '\\003') | \
-             script -qfc 'exec ottla reassign wait' said > /dev/null",
+             script -qfc 'exec env --default-signal=INT ottla reassign wait' said > /dev/null",
         )?;
         lines.prints("ottla reassign cancel --yes", "cancelled cmd-c-0\n")?;
         lines.run("ottla reassign throttle none")?;
