@@ -1,5 +1,6 @@
 //! The state machine of one share-partition.
 
+mod gaps;
 mod keys;
 mod ordered;
 mod upkeep;
@@ -11,6 +12,7 @@ use std::slice;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Now, Offset};
 
+use self::gaps::UnstoredGaps;
 use self::keys::Keys;
 pub use self::ordered::{Examined, KeyedRecord};
 pub use self::waiting::{Pauses, Waiting};
@@ -54,6 +56,7 @@ pub struct SharePartition {
     deleted_failures: i64,
     /// Exists only while the records are delivered in key order.
     keys: Option<Box<Keys>>,
+    gaps: UnstoredGaps,
 }
 
 /// What a member requests in a ShareFetch.
@@ -163,6 +166,7 @@ impl SharePartition {
             clocks: Now::default(),
             deleted_failures: 0,
             keys: None,
+            gaps: UnstoredGaps::default(),
         }
     }
 
@@ -322,8 +326,11 @@ impl SharePartition {
     }
 
     /// Archives the available and waiting records below the log start offset. Acquired ones can still be acknowledged.
-    pub fn skip_deleted(&mut self, now: Monotonic, log_start: Offset) {
-        self.skip(now, slice::from_ref(&(self.window.start()..log_start)));
+    pub fn skip_deleted(&mut self, now: Monotonic, log_start: Offset, config: &DeliveryConfig) {
+        let start = self.window.start();
+        if self.skip(now, slice::from_ref(&(start..log_start))) && config.is_ordered {
+            self.store_gap(now, start);
+        }
     }
 
     /// Returns the number of records with a failed delivery that have been archived since the last call, because the
@@ -332,9 +339,10 @@ impl SharePartition {
         std::mem::take(&mut self.deleted_failures)
     }
 
-    /// Archives the offsets in ascending `ranges` that are available, wait or were never delivered.
-    fn skip(&mut self, now: Monotonic, ranges: &[Range<Offset>]) {
-        let Some(last) = ranges.last().filter(|last| !last.is_empty()) else { return };
+    /// Archives the offsets in ascending `ranges` that are available, wait or were never delivered. Returns whether
+    /// there were any.
+    fn skip(&mut self, now: Monotonic, ranges: &[Range<Offset>]) -> bool {
+        let Some(last) = ranges.last().filter(|last| !last.is_empty()) else { return false };
         self.window.extend(last.end, RecordState::default());
         let mut is_changed = false;
         self.window.edit(ranges.iter().map(|range| (range.clone(), ())), |offsets, state, ()| {
@@ -349,6 +357,7 @@ impl SharePartition {
         if is_changed {
             self.changed(now + WRITE_DELAY_MS);
         }
+        is_changed
     }
 }
 
@@ -482,6 +491,7 @@ impl SharePartition {
             self.window.start(),
         );
         (self.is_writing, self.written_start) = (true, self.window.start());
+        self.gaps.write_started();
         let (mut batches, mut complete) = (Vec::<StateBatch>::new(), 0);
         for Span { offsets, state } in self.window.spans() {
             let (status, delivery_count) = state.to_stored();
@@ -518,6 +528,7 @@ impl SharePartition {
     /// Commits the acknowledgements of the write in flight.
     pub fn write_succeeded(&mut self) {
         self.release_written_keys();
+        self.gaps.write_succeeded();
         self.complete_write(|state| {
             state.storage = Storage::Current;
             if let Some(status) = state.acknowledged.take() {

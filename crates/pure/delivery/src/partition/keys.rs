@@ -1,7 +1,7 @@
 //! The index of the keys of a share-partition's incomplete records.
 //!
-//! Invariant: it has every record below its end whose completion is not stored. Keys are hashes, so a collision only
-//! holds a record that could have been delivered.
+//! Invariant: it has every record below its end whose completion is not stored, except the [gaps](super::gaps). Keys
+//! are hashes, so a collision only holds a record that could have been delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

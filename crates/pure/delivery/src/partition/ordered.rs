@@ -21,6 +21,9 @@ pub struct Examined {
     pub offsets: Range<Offset>,
     /// In ascending order, without aborted records and markers.
     pub records: Vec<KeyedRecord>,
+    /// The offsets of those aborted records and markers, in ascending order. Unlike a record that is missing from this
+    /// log, no other leader would deliver them.
+    pub hidden: Vec<Range<Offset>>,
 }
 
 /// A record of [`Examined`].
@@ -34,6 +37,19 @@ pub struct KeyedRecord {
 }
 
 impl Examined {
+    /// Adds the next batch that is aborted or a marker.
+    pub fn hide(&mut self, offsets: Range<Offset>) {
+        match self.hidden.last_mut() {
+            Some(last) if last.end == offsets.start => last.end = offsets.end,
+            _ => self.hidden.push(offsets),
+        }
+    }
+
+    fn is_hidden(&self, offsets: &Range<Offset>) -> bool {
+        let at = self.hidden.partition_point(|hidden| hidden.end < offsets.end);
+        self.hidden.get(at).is_some_and(|hidden| hidden.start <= offsets.start)
+    }
+
     /// Describes the records before `end` as a read in which the offsets of `absent` are aborted.
     fn to_read(&self, end: Offset, absent: Vec<Range<Offset>>) -> Read {
         let from = self.offsets.start;
@@ -82,13 +98,23 @@ impl SharePartition {
             next = offset + 1;
         }
         absent.extend((next < end).then_some(next..end));
+        let gap = absent.iter().find(|offsets| !walked.is_hidden(offsets)).map(|offsets| offsets.start);
         let end = self.admit(now, &walked.to_read(end, absent), config).min(end);
+        if let Some(gap) = gap.filter(|gap| *gap < end) {
+            self.store_gap(now, gap);
+        }
         self.window.extend(end, RecordState::default());
         let keys = self.keys.get_or_insert_default();
         new.into_iter()
             .take_while(|(offset, _)| *offset < end)
             .for_each(|(offset, key)| keys.push(offset, key));
         keys.end = end.max(from);
+    }
+
+    /// Holds all records after an offset that was just archived as a [gap](super::gaps), and makes its write due.
+    pub(super) fn store_gap(&mut self, now: Monotonic, offset: Offset) {
+        self.gaps.add(offset);
+        self.changed(now);
     }
 
     /// Returns the first offset whose key is unknown and may matter.
@@ -150,6 +176,10 @@ impl SharePartition {
         let heads = covered().filter(|offset| keys.heads_from(*offset).next() == Some(*offset));
         let heads = Vec::from_iter(heads.take(limit).map(one));
         self.admit(now, &read, config);
+        // The other selected records need not wait, because they have other keys.
+        if let Some(gap) = read.aborted.first() {
+            self.store_gap(now, gap.start);
+        }
         let acquired = self.lock(now, request, &read, &heads, config);
         let Some(last) = heads.last() else { return acquired };
         let left_out =
@@ -195,10 +225,12 @@ impl SharePartition {
         selected
     }
 
-    /// Returns the available records from an offset on that are the first of their keys.
+    /// Returns the available records from an offset on that are the first of their keys, up to an unstored gap.
     fn deliverable(&self, from: Offset) -> impl Iterator<Item = (Offset, &RecordState)> {
         let first = self.window.summary().first_available.unwrap_or(Offset::MAX).max(from);
         let heads = self.keys.iter().flat_map(move |keys| keys.heads_from(first));
+        let end = self.gaps.first().unwrap_or(Offset::MAX);
+        let heads = heads.take_while(move |offset| *offset < end);
         let heads = heads.filter_map(|offset| Some((offset, self.state_of(offset)?)));
         heads.filter(|(_, state)| state.status == Status::Available)
     }
@@ -218,7 +250,7 @@ impl SharePartition {
     }
 }
 
-/// Returns whether no leader will deliver the record again.
+/// Returns whether the record needs no place in the index. A skipped one may still be a [gap](super::gaps).
 fn is_finished(state: &RecordState) -> bool {
     state.status == Status::Skipped || state.status.is_complete() && state.storage == Storage::Current
 }

@@ -121,7 +121,7 @@ impl Leader {
 
     /// Returns what the log holds for a fetch of `records_max` records.
     pub fn read(&mut self, records_max: i64) -> Option<Read> {
-        self.partition.skip_deleted(self.now, Offset(self.log_start));
+        self.partition.skip_deleted(self.now, Offset(self.log_start), &self.config);
         let wanted = self.partition.next_fetch(records_max, &self.config)?;
         let mut rest = self.batches.iter().skip_while(|batch| batch.end <= wanted.start.0);
         let first = rest.next()?;
@@ -155,12 +155,15 @@ impl Leader {
             key: self.keys.get(&offset.0).copied(),
             due: self.timestamps.get(&offset.0).copied().filter(|due| *due > self.wall),
         });
-        Examined { offsets: within.start..Offset(end), records: records.collect() }
+        let mut examined =
+            Examined { offsets: within.start..Offset(end), records: records.collect(), hidden: Vec::new() };
+        self.aborted.iter().for_each(|batch| examined.hide(offsets(batch.clone())));
+        examined
     }
 
     /// Walks on if necessary, and returns the records that are selected in key order, with what the log holds of them.
     pub fn select(&mut self, records_max: i64) -> Option<(Vec<Offset>, Examined)> {
-        self.partition.skip_deleted(self.now, Offset(self.log_start));
+        self.partition.skip_deleted(self.now, Offset(self.log_start), &self.config);
         if let Some(walk) = self.partition.next_walk(records_max, &self.config) {
             self.partition.add_keys(self.now, &self.examine(walk, |_| true), &self.config);
         }

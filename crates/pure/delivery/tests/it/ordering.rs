@@ -44,6 +44,43 @@ fn last_expired_lock_holds_the_successor_until_it_is_stored() {
 }
 
 #[test]
+fn record_that_only_the_leader_has_deleted_holds_its_successor_until_that_is_stored() {
+    for (is_compacted, was_delivered) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut leader = leader("aa");
+        leader.batches = vec![0..1, 1..2];
+        if was_delivered {
+            assert_eq!(leader.fetch("m", 500), [(0, 0, 1)]);
+            leader.acknowledge("m", 0, 0, &[RELEASE]);
+        }
+        if is_compacted {
+            leader.batches.remove(0);
+        } else {
+            leader.log_start = 1;
+        }
+        assert_eq!([(); 2].map(|()| leader.fetch("m", 500).len()), [0, 0]);
+        leader.partition.take_write(leader.now).unwrap();
+        assert_eq!(leader.fetch("m", 500), []);
+        leader.partition.write_failed(leader.now, &leader.config);
+        assert_eq!(leader.fetch("m", 500), []);
+        leader.wait(500);
+        leader.write().unwrap();
+        assert_eq!(leader.fetch("m", 500), [(1, 1, 1)]);
+
+        // The next leader still has the record.
+        (leader.batches, leader.log_start) = (vec![0..1, 1..2], 0);
+        leader.reload();
+        assert_eq!(leader.fetch("m", 500), [(1, 1, 1)]);
+    }
+}
+
+#[test]
+fn aborted_records_hold_no_successor() {
+    let mut leader = leader("aaa");
+    (leader.batches, leader.aborted) = (vec![0..1, 1..2, 2..3], vec![0..1, 1..2]);
+    assert_eq!(leader.fetch("m", 500), [(2, 2, 1)]);
+}
+
+#[test]
 fn each_member_gets_a_fair_share_of_the_keys() {
     let mut leader = leader("abcdefghij");
     leader.config.session_count = 3;

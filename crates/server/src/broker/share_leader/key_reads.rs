@@ -54,7 +54,7 @@ impl<'a> KeyRead<'a> {
             buffer: Bytes::new(),
             last_size_bytes: usize::MAX,
             work_bytes: 0,
-            examined: Examined { offsets: from..from.max(run.offsets.start), records: Vec::new() },
+            examined: Examined { offsets: from..from.max(run.offsets.start), ..Examined::default() },
             batches: Vec::new(),
         }
     }
@@ -177,6 +177,9 @@ impl<'a> KeyRead<'a> {
             self.buffer = self.buffer.slice(self.last_size_bytes.min(self.buffer.len())..);
             if decoded.is_some() {
                 return Ok(decoded);
+            }
+            if is_aborted || header.is_control() {
+                self.examined.hide(header.base_offset..header.next_offset());
             }
             self.examined.offsets.end = from.max(header.next_offset());
         }

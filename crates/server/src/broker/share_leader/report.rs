@@ -85,7 +85,7 @@ impl ShareLeader {
         let (mut state, now) = (SharePartition::load(stored, epoch, &config), clock::steady());
         self.services.kept_pauses.lock().resume(share_key, &mut state, handle.leader_since(), &config);
         state.end_waits(Now { wall: clock::now(), steady: now }, &config);
-        state.skip_deleted(now, handle.log_start_offset());
+        state.skip_deleted(now, handle.log_start_offset(), &config);
         Some(state.waiting(&config))
     }
 }

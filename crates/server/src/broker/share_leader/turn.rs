@@ -268,7 +268,7 @@ impl Turn {
             }
             inner.next_fetches(&moment.handle).find(|next| Arc::ptr_eq(next, &self.waiter))?;
             let (state, log_start) = (inner.state()?, moment.handle.log_start_offset());
-            state.skip_deleted(moment.now, log_start);
+            state.skip_deleted(moment.now, log_start, &moment.delivery);
             let (config, end) = (&moment.delivery, moment.handle.view().limit(moment.config.isolation));
             let (offsets, purpose) = if config.is_ordered && !config.is_paused {
                 let selected = state.select_ordered(records_max, config);
