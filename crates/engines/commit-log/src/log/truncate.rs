@@ -232,6 +232,8 @@ impl Log {
         self.synced_offset = offset;
         self.update_last_stable_offset();
         self.end_change();
+        // Until now, another thread could checkpoint the former start.
+        unless_disk_full(self.dir.lower_log_start(self.partition(), log_start))?;
         unless_disk_full(self.dir.lower_high_watermark(self.partition(), offset))?;
         self.complete_changes();
         self.forget_truncated_gaps()?;
