@@ -137,8 +137,9 @@ public final class Runner {
         Thread[] threads = new Thread[group.activeCount()];
         for (Thread thread : Arrays.copyOf(threads, group.enumerate(threads))) {
             try {
-                Object loop = thread.getName().startsWith("kafka-admin-client") ? field(Thread.class, "target", thread) : null;
-                if (loop != null) {
+                if (thread.getName().startsWith("kafka-admin-client")) {
+                    Object holder = field(Thread.class, "holder", thread);
+                    Object loop = field(holder.getClass(), "task", holder);
                     Object client = field(loop.getClass(), "this$0", loop);
                     client.getClass().getMethod("close", Duration.class).invoke(client, Duration.ZERO);
                 }
