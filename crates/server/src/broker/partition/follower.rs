@@ -156,8 +156,8 @@ impl Partition {
             && !(self.is_eligible && high_watermark > leader_start)
     }
 
-    /// Restarts the log empty at `offset`. Only a replica that may be elected pays for doing so durably, because a broker
-    /// that was down for long restarts most of its logs.
+    /// Restarts the log empty at `offset`. Only a replica that may be elected pays for doing so durably, because a
+    /// broker that was down for long restarts most of its logs.
     fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         match self.is_eligible || self.is_in_sync() {
             true => self.log.restart_durably_at(offset, now),
