@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::successor::Successor;
 use super::{FileCacheConfig, FileHandle};
 use crate::damage::DamageKind;
-use crate::disk::{DiskFile, Naming, OpenMode};
+use crate::disk::{DiskFile, Naming};
 use crate::names;
 
 /// A file that a [`FileHandle`] has opened.
@@ -78,7 +78,7 @@ impl OpenFile {
         }
         let is_new = named.naming(&state.path)? == Naming::Lost;
         if is_new {
-            match handle.disk().open(&state.path, OpenMode::Create) {
+            match handle.cache.disk.open_successor(&state.path) {
                 // The whole directory is gone, which the log's next new file reports.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
                 file => *successor = Some(Successor::new(file?)),

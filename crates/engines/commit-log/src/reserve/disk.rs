@@ -26,9 +26,11 @@ pub(crate) struct ReservingDisk {
 struct Reserves(Mutex<Vec<Weak<Reserve>>>);
 
 /// The kinds of calls that need space.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Call {
     Write,
+    /// A write of records that the log already has.
+    Copy,
     Rename,
     CreateFile,
     CreateDir,
@@ -65,16 +67,17 @@ impl Reserves {
         let innermost = found.min_by_key(|(_, relative)| relative.as_os_str().len());
         innermost.is_some_and(|(reserve, relative)| match call {
             Call::Write => reserve.release_for_write(Priority::of_file(relative), failures),
+            Call::Copy => reserve.release_for_write(priority_without_records(relative), failures),
             // A failed rename would interrupt a deletion or the swap of a compacted segment.
             Call::Rename => reserve.release_for_write(Priority::Essential, failures),
-            Call::CreateFile => reserve.release_for_name(priority_of_name(relative), failures),
+            Call::CreateFile => reserve.release_for_name(priority_without_records(relative), failures),
             Call::CreateDir => reserve.release_for_name(Priority::Derived, failures),
         })
     }
 }
 
-/// Returns the priority of creating a file. An empty segment holds no records yet.
-fn priority_of_name(path: &Path) -> Priority {
+/// Returns the priority of a call that adds no records to a log, such as creating an empty segment.
+fn priority_without_records(path: &Path) -> Priority {
     match Priority::of_file(path) {
         Priority::Records | Priority::Coordinator => Priority::Derived,
         priority => priority,
@@ -95,19 +98,30 @@ impl ReservingDisk {
         reserve
     }
 
-    fn wrap(&self, file: Arc<dyn DiskFile>, path: &Path) -> Arc<dyn DiskFile> {
-        Arc::new(ReservingFile { file, path: path.to_owned(), reserves: self.reserves.clone() })
+    /// Opens or creates the file that continues a replaced segment. Unlike an append, a copy into it cannot be
+    /// rejected, so it may use the reserve. Closing the replaced file usually frees more than the copy has taken.
+    pub fn open_successor(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.reserves.retry(path, Call::CreateFile, || self.disk.open(path, OpenMode::Create))?;
+        Ok(self.wrap(file, path, Call::Copy))
+    }
+
+    fn wrap(&self, file: Arc<dyn DiskFile>, path: &Path, writes: Call) -> Arc<dyn DiskFile> {
+        Arc::new(ReservingFile { file, path: path.to_owned(), writes, reserves: self.reserves.clone() })
     }
 }
 
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.reserves.retry(path, Call::CreateFile, || self.disk.open(path, mode))?;
-        Ok(if matches!(mode, OpenMode::Read | OpenMode::Direct) { file } else { self.wrap(file, path) })
+        Ok(if matches!(mode, OpenMode::Read | OpenMode::Direct) {
+            file
+        } else {
+            self.wrap(file, path, Call::Write)
+        })
     }
 
     fn open_cached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.wrap(self.disk.open_cached(path)?, path))
+        Ok(self.wrap(self.disk.open_cached(path)?, path, Call::Write))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -168,6 +182,8 @@ struct ReservingFile {
     file: Arc<dyn DiskFile>,
     /// The path at which the file was opened.
     path: PathBuf,
+    /// The kind of call that each write counts as.
+    writes: Call,
     reserves: Arc<Reserves>,
 }
 
@@ -181,7 +197,7 @@ impl DiskFile for ReservingFile {
     }
 
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.reserves.retry(&self.path, Call::Write, || self.file.write_all_vectored_at(bufs, position))
+        self.reserves.retry(&self.path, self.writes, || self.file.write_all_vectored_at(bufs, position))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -20,7 +20,8 @@ pub enum Priority {
     Coordinator,
     /// Metadata changes that a client requests, and that free no space, use up to five eighths.
     Change,
-    /// Indexes, snapshots and new files use up to three quarters. Retention needs them to roll a segment.
+    /// Indexes, snapshots and new files use up to three quarters. Retention needs them to roll a segment. The copy
+    /// into a replaced segment file has the same limit.
     Derived,
     /// The metadata log, the quorum state and the checkpoints use all but the last eighth. That part is for the next
     /// start, which in turn leaves half of what it finds.

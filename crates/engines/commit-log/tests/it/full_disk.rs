@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ottla_commit_log::disk::{CrashImage, SimFault};
+use ottla_commit_log::disk::{CrashImage, SimFault, write_file_atomically};
 use ottla_commit_log::{
     AppendError, Disk, FirstBatch, Log, LogConfig, LogDir, OpenMode, SimDisk, Staged, SyncKind,
 };
@@ -14,6 +14,7 @@ use crate::support::*;
 
 const DISK_BYTES: u64 = 4 << 20;
 const RESERVE_BYTES: u64 = DISK_BYTES / 16;
+const SEGMENT: &str = "00000000000000000000.log";
 
 fn small_disk() -> (SimDisk, LogDir) {
     let disk = SimDisk::new();
@@ -341,4 +342,53 @@ fn failed_append_does_not_restore_epochs_from_before_a_full_truncation() {
     fill(&disk, 0);
     append_until_full(&mut log);
     assert_eq!((log.log_end_offset(), log.latest_epoch()), (Offset(100), None));
+}
+
+/// Returns a log on a full disk, with one batch before `change` and `count` after it. Each batch has 10 kB.
+fn log_with_changed_file(change: fn(&SimDisk), count: usize) -> (SimDisk, LogDir, Log) {
+    let (disk, dir) = small_disk();
+    let mut log = create(&dir, &config());
+    append(&mut log, batch(1, 10_000, NOW.0));
+    change(&disk);
+    for _ in 0..count {
+        append(&mut log, batch(1, 10_000, NOW.0));
+    }
+    fill(&disk, 0);
+    (disk, dir, log)
+}
+
+fn replace_segment(disk: &SimDisk) {
+    write_file_atomically(disk, &path_of(SEGMENT), &read(disk, SEGMENT)).unwrap();
+}
+
+fn remove_segment(disk: &SimDisk) {
+    disk.remove_file(&path_of(SEGMENT)).unwrap();
+}
+
+#[test]
+fn sync_completes_a_replaced_segment_from_the_reserve() {
+    let changes: [fn(&SimDisk); 2] = [replace_segment, remove_segment];
+    for change in changes {
+        let (disk, dir, mut log) = log_with_changed_file(change, 2);
+        let outcome = log.sync_job(SyncKind::Commit).unwrap().run();
+        log.complete_sync(outcome).unwrap();
+        assert_eq!(log.synced_offset(), Offset(3));
+        let crashed = load_dir(&open_dir(disk.crash(CrashImage::LoseUnsynced), DIR), &config());
+        assert_eq!(stored(&crashed.logs[0]), [(0, 0), (1, 1), (2, 2)]);
+
+        // Producers get none of the released space.
+        try_append(&mut log, batch(1, 10, NOW.0)).unwrap_err();
+        assert!(dir.is_full() && !log.is_offline());
+        free(&disk, &dir);
+        try_append(&mut log, batch(1, 10, NOW.0)).unwrap();
+    }
+}
+
+#[test]
+fn copy_into_a_replaced_segment_leaves_a_quarter_of_the_reserve() {
+    let (disk, _dir, mut log) = log_with_changed_file(replace_segment, 30);
+    let outcome = log.sync_job(SyncKind::Commit).unwrap().run();
+    log.complete_sync(outcome).unwrap_err();
+    assert_eq!((log.synced_offset(), log.is_offline()), (Offset(0), true));
+    assert_eq!(reserved_bytes(&disk), RESERVE_BYTES / 4);
 }
