@@ -103,6 +103,21 @@ fn follower_copies_an_old_log_again_after_a_short_absence_with_an_unclean_shutdo
 }
 
 #[test]
+fn follower_copies_an_old_log_again_if_a_clean_restart_follows_its_unclean_shutdown() {
+    let mut cluster = compact_during_outage(0, "kb");
+    cluster.run("configs set topic c delete.retention.ms=3600000");
+    cluster.shell("rm a5/.kafka_cleanshutdown");
+    // Without a leader, the process that reports the unclean shutdown fetches nothing.
+    assert!(cluster.stop(4));
+    cluster.launch(&[5]);
+    cluster.await_log(5, "listening on");
+    assert!(cluster.stop(5));
+    cluster.launch(&[4]);
+    return_and_lead(&mut cluster);
+    assert_eq!(keys(&cluster), "kb");
+}
+
+#[test]
 fn follower_keeps_its_log_after_a_short_absence() {
     let mut cluster = compact_during_outage(3_600_000, "kab");
     return_and_lead(&mut cluster);

@@ -120,7 +120,7 @@ impl MetadataDelta {
         let (image, changes) = (&mut self.image, &mut self.changes);
         match record {
             MetadataRecord::RegisterBroker(record) => {
-                changes.brokers.insert(image.cluster.register_broker(record));
+                changes.brokers.insert(image.cluster.register_broker(record, self.time));
             }
             MetadataRecord::UnregisterBroker(record) => {
                 let id = image.cluster.unregister_broker(record.broker_id, record.broker_epoch)?;

@@ -17,7 +17,9 @@ use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
 use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind, broker_key, full_directory};
-use ottla_model::{BrokerEpoch, ConfigResourceType, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{
+    BrokerEpoch, ConfigResourceType, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid,
+};
 use ottla_protocol::Str;
 use ottla_replication::Registration;
 use tracing::{error, info, warn};
@@ -55,6 +57,8 @@ pub struct Reconciler {
     postponed: BTreeMap<(Uuid, i32), Uuid>,
     /// Whether the broker has reported an unclean shutdown, after which any log may lack committed records.
     pub may_have_lost_records: bool,
+    /// When the broker's previous process has registered, if that is known.
+    pub previous_start: Option<Millis>,
 }
 
 /// A summary of loading the log directories.
@@ -99,6 +103,7 @@ impl Reconciler {
             failed_creations: HashSet::new(),
             postponed: BTreeMap::new(),
             may_have_lost_records: false,
+            previous_start: None,
         }
     }
 
@@ -416,8 +421,12 @@ impl Reconciler {
         let dir = (dir.id, dir.sync.clone());
         let is_internal = internal_topics::is_internal(&name.topic);
         let (settings, owner) = (settings.clone(), Arc::clone(&shard));
-        let (context, may_have_lost_records) =
-            (Arc::clone(&self.replica_context), self.may_have_lost_records);
+        // A clean shutdown covers only one process. If the replica has not been in sync since that process started, an
+        // earlier shutdown may have been unclean.
+        let departure = registration.departures.time(self.broker.node_id);
+        let has_left_earlier = departure.zip(self.previous_start).is_some_and(|(left, start)| left <= start);
+        let may_have_lost_records = self.may_have_lost_records || has_left_earlier;
+        let context = Arc::clone(&self.replica_context);
         let handle = shard.run_blocking(move |state| {
             let slot = state.add(|slot| {
                 let mut partition =

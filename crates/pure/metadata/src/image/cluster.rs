@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_model::{BrokerEpoch, NodeId, Uuid};
+use ottla_model::{BrokerEpoch, Millis, NodeId, Uuid};
 use ottla_protocol::records::metadata::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, ControllerEndpoint, ControllerFeature,
     MetadataRecord, RegisterBrokerRecord, RegisterControllerRecord,
@@ -37,6 +37,20 @@ pub struct BrokerRegistration {
     pub directories: Vec<Uuid>,
     /// Directories that get no new replicas. `None` until the broker has reported them.
     pub cordoned_directories: Option<Vec<Uuid>>,
+    starts: Starts,
+}
+
+/// When a broker's last two processes have registered. Snapshots do not store this, so all values compare as equal.
+#[derive(Clone, Copy, Debug, Eq)]
+struct Starts {
+    latest: Millis,
+    previous: Option<Millis>,
+}
+
+impl PartialEq for Starts {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +84,12 @@ impl BrokerRegistration {
     /// Whether the broker can lead and be in sync: neither fenced nor shutting down.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// Returns when the broker's previous process has registered, if that is known. For a registration from a snapshot,
+    /// it is a time before the records that follow the snapshot.
+    pub fn previous_start(&self) -> Option<Millis> {
+        self.starts.previous
     }
 
     pub fn listener(&self, name: &str) -> Option<&Listener> {
@@ -120,10 +140,14 @@ impl ClusterImage {
         self.controllers.values()
     }
 
-    pub(crate) fn register_broker(&mut self, record: &RegisterBrokerRecord) -> NodeId {
+    pub(crate) fn register_broker(&mut self, record: &RegisterBrokerRecord, time: Millis) -> NodeId {
         let id = NodeId(record.broker_id);
         let mut directories = record.log_dirs.clone();
         directories.sort_by_key(kafka_order);
+        let starts = match self.brokers.get(&id) {
+            Some(known) if known.incarnation == record.incarnation_id => known.starts,
+            known => Starts { latest: time, previous: known.map(|it| it.starts.latest) },
+        };
         let registration = BrokerRegistration {
             id,
             epoch: BrokerEpoch(record.broker_epoch),
@@ -145,6 +169,7 @@ impl ClusterImage {
             migrating_zk: record.is_migrating_zk_broker,
             directories,
             cordoned_directories: record.cordoned_log_dirs.clone(),
+            starts,
         };
         self.brokers.insert(id, Arc::new(registration));
         id

@@ -118,6 +118,9 @@ impl BrokerRole {
             lifecycle.register(&registration).await?;
         }
         broker.reconciler.lock().may_have_lost_records = registration.previous_epoch == BrokerEpoch::NONE;
+        let previous_start =
+            metadata.peek().cluster.broker(registration.node_id).and_then(|it| it.previous_start());
+        broker.reconciler.lock().previous_start = previous_start;
         claims::write(&broker.log_dirs, lifecycle.epoch());
         let reporter = LogReporter::new(Arc::clone(&broker.context), Arc::clone(&broker.partitions));
         let publisher = BrokerPublisher { broker: Arc::clone(broker), reporter: Arc::clone(&reporter) };
