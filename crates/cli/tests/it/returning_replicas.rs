@@ -193,6 +193,19 @@ fn leader_repairs_a_compacted_range_from_a_follower_whose_retention_has_deleted_
 }
 
 #[test]
+fn offsets_that_a_repair_has_dropped_are_not_lost_when_the_first_batch_is_damaged() {
+    let cluster = damage_beside_a_later_start("log.retention.check.interval.ms=3600000");
+    // The leader compacts its first batch again, so that the follower's differs from it.
+    until(|| {
+        write(&cluster, "z", "1");
+        keys(&cluster) == "ka"
+    });
+    damage_and_await_repair(&cluster);
+    assert!(!cluster.log(4).contains("records are lost"));
+    assert!(cluster.run("consume c --until-end -f %s").contains("the kept value"));
+}
+
+#[test]
 fn repair_drops_no_record_that_the_leaders_retention_keeps() {
     let cluster = damage_beside_a_later_start("log.retention.ms=-1\nlog.retention.bytes=1000000");
     assert!(!cluster.log(4).contains("repaired a"));
@@ -219,15 +232,21 @@ fn damage_beside_a_later_start(leader_config: &str) -> Cluster {
         write(&cluster, "z", "1");
         keys(&cluster) == "oldka" && cluster.log(5).contains("deleted segments")
     });
+    damage_and_await_repair(&cluster);
+    cluster
+}
 
+/// Damages the kept value on broker 4, and waits until it is repaired or reported as lost.
+fn damage_and_await_repair(cluster: &Cluster) {
+    let earlier_bytes = cluster.log(4).len();
+    let has_logged = |text: &str| cluster.log(4)[earlier_bytes..].contains(text);
     until(|| {
-        damage_in_place(&cluster);
+        damage_in_place(cluster);
         // Without the wait, the next round could damage the repaired file.
         run(&cluster.bootstrap(), "scrub run c --wait");
-        cluster.log(4).contains("found damage")
+        has_logged("found damage")
     });
-    until(|| ["repaired a", "records are lost"].iter().any(|it| cluster.log(4).contains(it)));
-    cluster
+    until(|| has_logged("repaired a") || has_logged("records are lost"));
 }
 
 #[test]

@@ -42,6 +42,7 @@ impl Attempt<'_> {
             }
             if self.copy_prefix(repair, damage, (source, start)).await?.is_ok() {
                 if drops_records {
+                    self.delete_below(start).await?;
                     info!(partition = %self.handle.name, %source, offset = %start,
                         "the repair leaves out the earlier records, which the source's retention has deleted");
                 }
@@ -49,6 +50,14 @@ impl Attempt<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Raises the log start offset durably, as retention would. Otherwise the dropped offsets would count as a part of
+    /// the next batch's range if that is damaged later, and no source has them.
+    async fn delete_below(&self, start: Offset) -> Result<(), StorageError> {
+        // If the replica has stopped or is offline, the swap fails too.
+        let _ = self.handle.run(move |it| it.delete_records(start.min(it.log.high_watermark()))).await;
+        run_long_here(|| self.dir.checkpoint_log_starts())
     }
 
     /// Returns whether retention allows this replica to delete its records below `end`.
