@@ -1,6 +1,7 @@
 //! The refresh of a follower's log that has missed a marker, which its leader has dropped with the aborted record.
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
+use ottla_model::Monotonic;
 
 use super::*;
 
@@ -103,14 +104,26 @@ fn retention_waits_for_a_refresh() {
     assert!(!log.is_outdated() && log.apply_retention(NOW).unwrap() > 0);
 }
 
+/// Records a failed refresh at each of these seconds, and returns whether the follower may then join the ISR.
+fn may_join_after(log: &Log, seconds: impl IntoIterator<Item = i64>) -> bool {
+    for second in seconds {
+        log.set_refresh_failure("no response".to_owned(), false, Monotonic(1000 * second));
+    }
+    log.outdated().unwrap().may_join()
+}
+
 #[test]
 fn follower_may_join_after_many_failures_under_one_leader() {
     let (_disk, _dir, log, _) = outdated_log();
-    let may_join_after = |count| {
-        (0..count).for_each(|_| log.set_refresh_failure("no room".to_owned(), false));
-        log.outdated().unwrap().may_join()
-    };
-    assert!(!may_join_after(7));
+    assert!(!may_join_after(&log, (0..70).step_by(10)));
     log.reset_refresh_failures();
-    assert!(!may_join_after(7) && may_join_after(1));
+    assert!(!may_join_after(&log, (100..170).step_by(10)) && may_join_after(&log, [170]));
+}
+
+#[test]
+fn follower_may_not_join_earlier_if_its_failures_follow_each_other_quickly() {
+    let (_disk, _dir, log, _) = outdated_log();
+    assert!(!may_join_after(&log, [0]));
+    log.reset_refresh_failures();
+    assert!(!may_join_after(&log, 100..125) && may_join_after(&log, [125]));
 }

@@ -3,6 +3,7 @@
 use ottla_commit_log::{Repair, StorageError};
 use ottla_model::Offset;
 use ottla_replication::repair::Source;
+use ottla_runtime::clock;
 use ottla_runtime::loops::run_long_here;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -47,7 +48,7 @@ impl Attempt<'_> {
         if handle.view().outdated().is_some_and(|it| it.cause.as_ref() != Some(&cause)) {
             warn!(partition = %handle.name, "cannot replace the outdated log yet: {cause}");
         }
-        handle.view().set_refresh_failure(cause, lacks_source);
+        handle.view().set_refresh_failure(cause, lacks_source, clock::steady());
     }
 
     /// Returns the source of the new copy.
