@@ -504,3 +504,52 @@ async fn append_behind_an_abort_marker_waits_for_that_marker_but_for_no_sync_of_
         })
         .await;
 }
+
+/// Returns the lowest log end offset that a kill at any step of `change` leaves. The partition follows broker 2 with
+/// eight records, and has the given ISR and ELR. `prepare` runs before the first step.
+async fn lowest_end_after_kill(
+    (isr, elr): (&'static [NodeId], &'static [NodeId]),
+    prepare: fn(&mut Partition),
+    change: fn(&mut Partition) -> bool,
+) -> Offset {
+    let (mut lowest, mut step) = (Offset::MAX, 0);
+    loop {
+        let disk = SimDisk::new();
+        let log = log_dir(&disk).create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
+        let handle = handle_of(log).await;
+        let changed = handle.run(move |partition| {
+            partition.set_durability(Durability::PageCache);
+            follow_eight(partition, LeaderEpoch(0));
+            partition.set_mirror(None, elr);
+            partition.apply(&Registration { isr: isr.to_vec(), ..registration(NodeId(2)) }, Monotonic(1));
+            prepare(partition);
+            disk.inject(SimFault::StopAt(disk.operations() + step));
+            Ok((change(partition), disk.crash(CrashImage::ProcessKilled)))
+        });
+        let (is_complete, killed) = changed.await.unwrap();
+        let choose = |_: &TopicPartition, _: Option<Uuid>| Disposition::Load(LogConfig::default());
+        let loaded = log_dir(&killed).load_all(1, &choose, Millis(2)).unwrap();
+        lowest = lowest.min(loaded.logs[0].log_end_offset());
+        if is_complete {
+            return lowest;
+        }
+        step += 1;
+        assert!(step < 500, "the change fails without a fault");
+    }
+}
+
+/// The ISR and the ELR in which broker 1 is in sync, is eligible, or is neither.
+const IN_SYNC: (&[NodeId], &[NodeId]) = (&[NodeId(1), NodeId(2)], &[]);
+const ELIGIBLE: (&[NodeId], &[NodeId]) = (&[NodeId(2)], &[NodeId(1)]);
+const OUT_OF_SYNC: (&[NodeId], &[NodeId]) = (&[NodeId(2)], &[]);
+
+fn restart_at_20(partition: &mut Partition) -> bool {
+    partition.correct(LeaderEpoch(0), Correction::BeginsAt(Offset(20)), Millis(1)).is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_follower_that_may_be_elected_restarts_its_log_durably() {
+    for (sets, end) in [(IN_SYNC, 8), (ELIGIBLE, 8), (OUT_OF_SYNC, 0)] {
+        assert_eq!(lowest_end_after_kill(sets, |_| (), restart_at_20).await, Offset(end), "{sets:?}");
+    }
+}
