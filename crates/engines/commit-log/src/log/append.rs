@@ -156,16 +156,38 @@ impl Log {
         now: Millis,
     ) -> Result<AppendInfo, AppendError> {
         self.check_online()?;
-        let mut end = self.next_offset;
-        for batch in batches.as_ref() {
-            self.check_verbatim(batch, end)?;
-            end = batch.header.next_offset();
-        }
+        self.check_all_verbatim(batches.as_ref())?;
         // Another log can find the disk full between two batches. Those staged before must not stay behind.
         let staged = batches.into_iter().try_for_each(|batch| self.accept_verbatim(batch, now).map(drop));
         let written = self.write_staged();
         staged?;
         Ok(written?)
+    }
+
+    /// As [`Self::append_as_follower`], for a replica that may be elected. If the log restarts at the first batch, a
+    /// kill before that batch is written leaves it empty at its former start. This costs two checkpoints.
+    pub fn append_as_electable_follower(
+        &mut self,
+        batches: impl AsRef<[Batch]> + IntoIterator<Item = Batch>,
+        now: Millis,
+    ) -> Result<AppendInfo, AppendError> {
+        self.check_online()?;
+        let first = batches.as_ref().first().map(|batch| batch.header.base_offset);
+        let Some(offset) = first.filter(|offset| *offset < self.next_offset) else {
+            return self.append_as_follower(batches, now);
+        };
+        self.check_all_verbatim(batches.as_ref())?;
+        self.restart_durably_for(offset, now, |log| log.append_as_follower(batches, now))?
+    }
+
+    /// Checks that a leader's batches may follow the log end and each other.
+    fn check_all_verbatim(&self, batches: &[Batch]) -> Result<(), AppendError> {
+        let mut end = self.next_offset;
+        for batch in batches {
+            self.check_verbatim(batch, end)?;
+            end = batch.header.next_offset();
+        }
+        Ok(())
     }
 
     fn check_size(&self, size: usize) -> Result<(), AppendError> {

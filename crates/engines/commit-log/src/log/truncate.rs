@@ -107,7 +107,26 @@ impl Log {
         self.truncate_fully_and_start_at(offset, now)
     }
 
-    /// Stores the log start offset of a restart. Other threads' checkpoints keep it until [`Self::restart_at`] is done.
+    /// Restarts the log at `offset`, the base of a batch that holds its end, and calls `append` to write that batch.
+    /// Until then the checkpoint keeps the former log start offset, so that a crash does not lower the log end.
+    pub(super) fn restart_durably_for<T>(
+        &mut self,
+        offset: Offset,
+        now: Millis,
+        append: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, StorageError> {
+        let stored = self.store_pending_start(self.log_start_offset().max(offset));
+        let removed = stored.and_then(|()| self.remove_all(offset));
+        let created = removed.and_then(|()| self.create_only_segment(offset, offset, now));
+        self.or_offline(created)?;
+        let appended = append(self);
+        if !self.is_offline() {
+            self.or_offline(self.release_pending_start(offset))?;
+        }
+        Ok(appended)
+    }
+
+    /// Stores the log start offset of a restart. Other threads' checkpoints keep it until the restart is done.
     pub(super) fn store_pending_start(&self, offset: Offset) -> Result<(), StorageError> {
         self.shared.pending_start.store(offset.0, Ordering::Release);
         unless_disk_full(self.dir.raise_log_start(self.partition(), offset))
@@ -213,8 +232,18 @@ impl Log {
         self.drop_snapshots(|_| true)
     }
 
-    /// Creates the only segment at `offset`. The log start offset is lower only in a tiered log.
+    /// Completes a restart at `offset`. The log start offset is lower only in a tiered log.
     pub(super) fn restart_at(
+        &mut self,
+        log_start: Offset,
+        offset: Offset,
+        now: Millis,
+    ) -> Result<(), StorageError> {
+        self.create_only_segment(log_start, offset, now)?;
+        self.release_pending_start(log_start)
+    }
+
+    fn create_only_segment(
         &mut self,
         log_start: Offset,
         offset: Offset,
@@ -232,15 +261,18 @@ impl Log {
         self.synced_offset = offset;
         self.update_last_stable_offset();
         self.end_change();
-        // Until now, another thread could checkpoint the former start.
-        unless_disk_full(self.dir.lower_log_start(self.partition(), log_start))?;
         unless_disk_full(self.dir.lower_high_watermark(self.partition(), offset))?;
         self.complete_changes();
         self.forget_truncated_gaps()?;
         let path = self.path.clone();
-        self.dir.context.files.disk().sync_dir(&path).during("sync", || path)?;
+        self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
+    }
+
+    /// Lets the checkpoint have the log start offset of a restart.
+    fn release_pending_start(&self, log_start: Offset) -> Result<(), StorageError> {
         self.shared.pending_start.store(0, Ordering::Release);
-        Ok(())
+        // Until now, another thread could checkpoint the former start.
+        unless_disk_full(self.dir.lower_log_start(self.partition(), log_start))
     }
 
     /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.

@@ -123,7 +123,12 @@ impl Partition {
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
         if has_batches && !is_full {
-            match self.log.append_as_follower(replicated.batches, now) {
+            let restarts = replicated.batches[0].header.base_offset < self.log.log_end_offset();
+            let appended = match restarts && self.is_electable() {
+                true => self.log.append_as_electable_follower(replicated.batches, now),
+                false => self.log.append_as_follower(replicated.batches, now),
+            };
+            match appended {
                 // Follow the leader's log start offset all the same, because that may free space.
                 Err(AppendError::Storage(error)) if error.is_full() => is_full = true,
                 appended => _ = appended?,
@@ -159,10 +164,15 @@ impl Partition {
     /// Restarts the log empty at `offset`. Only a replica that may be elected pays for doing so durably, because a
     /// broker that was down for long restarts most of its logs.
     fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
-        match self.is_eligible || self.is_in_sync() {
+        match self.is_electable() {
             true => self.log.restart_durably_at(offset, now),
             false => self.log.truncate_fully_and_start_at(offset, now),
         }
+    }
+
+    /// Returns whether this replica is in the ISR or in the ELR.
+    fn is_electable(&self) -> bool {
+        self.is_eligible || self.is_in_sync()
     }
 
     /// Returns the end position of the log.

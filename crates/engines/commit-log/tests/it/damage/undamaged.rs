@@ -173,3 +173,33 @@ fn durable_restart_that_is_interrupted_at_any_step_never_lowers_the_log_end() {
         }
     }
 }
+
+#[test]
+fn restart_inside_a_batch_that_is_interrupted_at_any_step_never_lowers_the_log_end() {
+    let (_, _, mut leader) = new_log(&settings());
+    (0..2).for_each(|_| _ = append(&mut leader, batch(5, 3, NOW.0)));
+    let batches = all(&leader).split_off(1);
+    let (original, dir, mut log) = new_log(&settings());
+    log.truncate_fully_and_start_at(Offset(7), NOW).unwrap();
+    stop(&dir, log);
+    for step in 0..200 {
+        let (disk, dir, mut log) = restart(&original, &settings());
+        disk.inject(SimFault::StopAt(disk.operations() + step));
+        let appended = log.append_as_electable_follower(batches.clone(), NOW);
+        let killed = disk.crash(CrashImage::ProcessKilled);
+        // Another thread may write the checkpoint at any step.
+        disk.heal();
+        dir.checkpoint_log_starts().unwrap();
+        for image in [killed, disk.crash(CrashImage::ProcessKilled)] {
+            let (_, dir, log) = restart(&image, &settings());
+            assert!(dir.findings().is_empty(), "step {step}: {:?}", dir.findings());
+            let offsets = (log.log_start_offset().0, log.log_end_offset().0);
+            assert!([(7, 7), (7, 10), (5, 10)].contains(&offsets), "step {step}: {offsets:?}");
+            assert!(appended.is_err() || offsets == (5, 10), "step {step}: {offsets:?}");
+        }
+        if appended.is_ok() {
+            return;
+        }
+    }
+    panic!("the steps do not cover the whole restart");
+}

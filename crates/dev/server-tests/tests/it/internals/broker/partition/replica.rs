@@ -553,3 +553,27 @@ async fn only_a_follower_that_may_be_elected_restarts_its_log_durably() {
         assert_eq!(lowest_end_after_kill(sets, |_| (), restart_at_20).await, Offset(end), "{sets:?}");
     }
 }
+
+/// Returns a batch with the offsets 18 to 22.
+fn batch_around_20() -> Batch {
+    let mut builder = BatchBuilder::default().base_offset(Offset(18)).leader_epoch(LeaderEpoch(0));
+    (0..5).for_each(|_| builder.append(Millis(1), None, Some(b"v")));
+    Batch::parse(&builder.build()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn electable_follower_keeps_its_log_end_if_it_is_killed_while_it_restarts_inside_a_batch() {
+    let prepare: fn(&mut Partition) = |partition| assert!(restart_at_20(partition));
+    let append: fn(&mut Partition) -> bool = |partition| {
+        let replicated = Replicated {
+            epoch: LeaderEpoch(0),
+            batches: vec![batch_around_20()].into(),
+            high_watermark: Offset(23),
+            log_start: Offset(20),
+        };
+        partition.replicate(replicated, Millis(1)).is_ok_and(|log| log.end == Offset(23))
+    };
+    for sets in [IN_SYNC, ELIGIBLE] {
+        assert_eq!(lowest_end_after_kill(sets, prepare, append).await, Offset(20), "{sets:?}");
+    }
+}
