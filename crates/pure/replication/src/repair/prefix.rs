@@ -8,6 +8,7 @@ use ottla_model::{Millis, Offset};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DroppedPrefix {
     bytes: i64,
+    /// `None` if no batch has records.
     max_timestamp: Option<Millis>,
     /// Whether a batch has no timestamp, so that its age is unknown.
     has_undated_batch: bool,
@@ -28,6 +29,11 @@ impl DroppedPrefix {
         self.has_undated_batch |= max_timestamp.0 < 0;
     }
 
+    /// Adds a batch without records, as an accepted loss leaves it. It has nothing to keep, and may have no timestamp.
+    pub fn add_empty(&mut self, bytes: usize) {
+        self.bytes += bytes as i64;
+    }
+
     /// Returns a lower bound of the bytes that remain of a log with these `segments`, each with its base offset and its
     /// size, if it drops these batches, which have the offsets `dropped`. The earlier offsets are already deleted.
     pub fn remaining_bytes(&self, segments: &[(Offset, u64)], dropped: Range<Offset>) -> i64 {
@@ -43,8 +49,8 @@ impl DroppedPrefix {
         let has_expired = limits.ms >= 0
             && !self.has_undated_batch
             && self.max_timestamp.is_none_or(|timestamp| now - timestamp > limits.ms);
-        // Compaction may have removed all batches there.
-        self.bytes == 0 || exceeds_size || has_expired
+        // Compaction may have removed all records there.
+        self.max_timestamp.is_none() || exceeds_size || has_expired
     }
 }
 
@@ -83,6 +89,16 @@ mod tests {
     #[test]
     fn batch_without_a_timestamp_does_not_count_as_old() {
         assert!(!is_past(&[0, -1], -1, 500));
+    }
+
+    #[test]
+    fn batch_without_records_counts_as_bytes_but_needs_no_limit() {
+        let (mut prefix, no_limits) = (DroppedPrefix::default(), RetentionLimits { bytes: -1, ms: -1 });
+        prefix.add_empty(10);
+        assert_eq!(prefix.remaining_bytes(&[(Offset(0), 100)], Offset(0)..Offset(2)), 90);
+        assert!(prefix.is_past(no_limits, 90, Millis(1000)));
+        prefix.add(10, Millis(0));
+        assert!(!prefix.is_past(no_limits, 80, Millis(1000)));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use ottla_commit_log::{Damage, Repair, StorageError};
-use ottla_model::{Millis, Offset};
+use ottla_model::Offset;
 use ottla_record::Batches;
 use ottla_replication::repair::{DroppedPrefix, Reply, RetentionLimits, Rule, Source};
 use ottla_runtime::clock;
@@ -82,12 +82,10 @@ impl Attempt<'_> {
             let bytes = self.handle.read_bytes(from, READ_BYTES).ok()?;
             for batch in Batches::new(bytes).map_while(Result::ok) {
                 if batch.header.base_offset < end {
-                    // A batch without records, as an accepted loss leaves it, has no timestamp and nothing to keep.
-                    let is_empty = batch.header.record_count == 0;
-                    prefix.add(
-                        batch.bytes.len(),
-                        if is_empty { Millis(0) } else { batch.header.max_timestamp },
-                    );
+                    match batch.header.record_count {
+                        0 => prefix.add_empty(batch.bytes.len()),
+                        _ => prefix.add(batch.bytes.len(), batch.header.max_timestamp),
+                    }
                 }
                 offset = batch.header.next_offset();
             }
