@@ -45,6 +45,7 @@ mod broker {
         mod throttle;
     }
     pub mod partition {
+        mod eligible;
         pub mod replica;
         mod settings;
         mod shard;

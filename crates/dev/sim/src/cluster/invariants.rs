@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_metadata::configs::mirrors::{MirrorState, TopicMirror};
+use ottla_metadata::configs::mirrors::MirrorState;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::broker::partition::PartitionHandle;
 use ottla_server::node::Node;
@@ -17,8 +17,6 @@ pub struct Invariants {
     /// The leader of each partition in its latest epoch.
     leaders: BTreeMap<(Uuid, i32), (LeaderEpoch, NodeId)>,
     committed: HighWatermarks,
-    /// What was committed when a mirror's leader last had deleted all of it, because its source had.
-    deleted: HighWatermarks,
     /// What was committed when a host was down last.
     committed_before: BTreeMap<NodeId, HighWatermarks>,
     /// The partitions that may have lost committed records, by topic name. Only their present leaders count.
@@ -47,8 +45,7 @@ impl Invariants {
                 for &partition in known.partitions.keys() {
                     let is_shortened = self.shortened.iter().any(|it| (&*it.0, it.1) == (topic.0, partition));
                     self.check_leader(node, topic, partition)?;
-                    let deleted = self.deleted_end(image, topic, partition);
-                    check_in_sync(node, image, &nodes, topic, partition, is_shortened, deleted)?;
+                    check_in_sync(node, image, &nodes, topic, partition, is_shortened)?;
                     if !is_shortened {
                         self.check_returned(node, image, topic, partition)?;
                     }
@@ -71,11 +68,6 @@ impl Invariants {
         }
         let committed = self.committed.entry((id, partition)).or_insert(Offset::ZERO);
         *committed = committed_end(&handle, false).max(*committed);
-        if handle.mirror().is_some_and(|it| it.state == MirrorState::Mirroring)
-            && handle.view().log_start_offset() >= *committed
-        {
-            self.deleted.insert((id, partition), *committed);
-        }
         let known = self.leaders.entry((id, partition)).or_insert((epoch, node.id()));
         if known.0 < epoch {
             *known = (epoch, node.id());
@@ -88,15 +80,6 @@ impl Invariants {
             ));
         }
         Ok(())
-    }
-
-    /// Returns the offset below which a returning replica of a read-only mirror needs no record. A leader that
-    /// has skipped what its source has deleted may be replaced by a follower that has not. Its empty log then restarts
-    /// within the new leader's.
-    fn deleted_end(&self, image: &MetadataImage, (topic, id): (&str, Uuid), partition: i32) -> Offset {
-        let is_read_only =
-            || TopicMirror::of(&image.configs.topic(topic)).is_some_and(|it| it.state.is_read_only());
-        self.deleted.get(&(id, partition)).copied().filter(|_| is_read_only()).unwrap_or(Offset::ZERO)
     }
 
     /// A broker that has registered again and may become the leader must have everything that was committed before it
@@ -118,7 +101,6 @@ impl Invariants {
             && let end = replica.view().log_end_offset()
             && !replica.view().is_offline()
             && end < *committed
-            && self.deleted_end(image, (topic, topic_id), partition) < *committed
         {
             return Err(format!(
                 "{topic}-{partition} is committed up to {committed}, but {id} is back, may lead and ends at {end}"
@@ -138,7 +120,6 @@ fn check_in_sync(
     (topic, topic_id): (&str, Uuid),
     partition: i32,
     is_shortened: bool,
-    deleted: Offset,
 ) -> Result<(), String> {
     let Ok(handle) = leader.broker().partitions.by_id(topic_id, partition) else { return Ok(()) };
     let known = image.topics.partition(topic_id, partition);
@@ -160,11 +141,7 @@ fn check_in_sync(
         let id = follower.id();
         let state = if known.isr.contains(&id) && in_sync.in_sync.contains(&id) {
             "in sync"
-        } else if is_eligible(id)
-            && deleted < committed
-            && known.isr == in_sync.in_sync
-            && is_registered(follower, image)
-        {
+        } else if is_eligible(id) && known.isr == in_sync.in_sync && is_registered(follower, image) {
             "eligible to lead"
         } else {
             continue;

@@ -102,7 +102,7 @@ impl Partition {
     pub fn replicate(&mut self, mut replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.complete_truncations(now)?;
-        if self.read_only.is_some() && self.starts_too_late(replicated.log_start, replicated.high_watermark) {
+        if self.read_only.is_some() && self.starts_too_late(replicated.log_start) {
             self.restart_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
@@ -152,13 +152,13 @@ impl Partition {
     /// offset. An empty log has no leader epoch that would show the divergence. An alignment waits for the ISR.
     ///
     /// Nothing has been committed without an eligible leader replica, so its start is a deletion that the leader has
-    /// missed, unless the leader has no committed record.
-    fn starts_too_late(&self, leader_start: Offset, high_watermark: Offset) -> bool {
+    /// missed. The leader's high watermark proves nothing else, because it lags after an election.
+    fn starts_too_late(&self, leader_start: Offset) -> bool {
         let start = self.log.log_start_offset();
         start == self.log.log_end_offset()
             && (Offset::ZERO..start).contains(&leader_start)
             && !self.is_in_sync()
-            && !(self.is_eligible && high_watermark > leader_start)
+            && !self.is_eligible
     }
 
     /// Restarts the log empty at `offset`. Only a replica that may be elected pays for doing so durably, because a

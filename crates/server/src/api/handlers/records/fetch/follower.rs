@@ -118,7 +118,7 @@ impl<'a> Follower<'a> {
         let restarts = request.log_start_offset == request.fetch_offset
             && handle.mirror().is_some_and(|it| it.state.is_read_only())
             && !handle.replicas.load().in_sync.contains(&self.id)
-            && !(self.is_eligible(handle) && handle.view().high_watermark() > handle.log_start_offset());
+            && !self.is_eligible(handle);
         let fetch = FollowerFetch {
             replica: self.id,
             broker_epoch: self.epoch,
