@@ -339,7 +339,14 @@ impl Partition {
         if offset < log_end {
             info!(partition = %self.handle.name, %offset, %log_end, "truncating the log to match the leader");
         }
-        self.log.truncate_to(offset, now)?;
+        // A truncation before the first segment is a restart, which must be durable for a replica that may be elected.
+        let is_restart = offset < self.log.log_start_offset()
+            && self.log.segment_sizes().first().is_some_and(|(base, _)| offset < *base);
+        if is_restart {
+            self.restart_at(offset, now)?;
+        } else {
+            self.log.truncate_to(offset, now)?;
+        }
         debug_assert!(
             self.log.log_end_offset() <= offset,
             "{}: records from offset {offset} on have survived a truncation",
