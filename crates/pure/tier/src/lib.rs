@@ -30,7 +30,7 @@ pub use copy::CopyLag;
 pub use expiry::{Facts, Garbage, Retention, StartReason};
 pub use keys::{ObjectKeys, SegmentObject};
 pub use manifest::{IndexRanges, Manifest, ManifestError};
-pub use missing::{missing_object, offset_ranges};
+pub use missing::{missing_object, offset_ranges, without_replaceable};
 pub use owner::{Check, Claims, Owner, Rival, Tenure};
 pub use rebuild::RebuildPlan;
 pub use record::{METADATA_TOPIC, SegmentUpdate, TierRecord, TierRecordError, metadata_partition};

@@ -5,8 +5,10 @@ use std::ops::Range;
 
 use ottla_model::Offset;
 
+use crate::catalog::CatalogEntry;
 use crate::keys::{ObjectKeys, SegmentObject};
 use crate::segment::RemoteSegment;
+use crate::tier::{LocalLog, Tier};
 
 /// Returns the key of an object of `segment` that the listing of its partition's folder lacks. `objects` has the sizes
 /// by key. Such a listing says nothing about a segment that the plug-in has stored elsewhere.
@@ -23,6 +25,19 @@ pub fn missing_object(
     needed
         .map(|it| keys.of(it))
         .find(|key| key.starts_with(&folder) && objects.get(key).is_none_or(|size| *size == 0))
+}
+
+/// Returns `catalog` without each missing segment whose offsets the other readable segments of `log` have. A [`Tier`]
+/// of the result reads those instead, and covers the same offsets as one of `catalog`.
+pub fn without_replaceable(
+    catalog: &[CatalogEntry],
+    log: &LocalLog,
+    is_missing: impl Fn(&RemoteSegment) -> bool,
+) -> Vec<CatalogEntry> {
+    let intact = Vec::from_iter(catalog.iter().filter(|it| !is_missing(&it.segment)).cloned());
+    let intact = Tier::new(&intact, log);
+    let is_covered = |it: &RemoteSegment| intact.covered_end(it.start.max(log.log_start)) >= it.end;
+    catalog.iter().filter(|it| !(is_missing(&it.segment) && is_covered(&it.segment))).cloned().collect()
 }
 
 /// Returns the offsets of segments that ascend, with one range for those that touch or overlap.

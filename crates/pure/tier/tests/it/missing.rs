@@ -3,8 +3,13 @@
 use std::collections::BTreeMap;
 
 use ottla_model::Offset;
-use ottla_tier::{ObjectKeys, RemoteSegment, SegmentObject, missing_object, offset_ranges};
+use ottla_tier::SegmentState::{CopyFinished, CopyStarted};
+use ottla_tier::{
+    CatalogEntry, ObjectKeys, RemoteSegment, SegmentObject, Tier, missing_object, offset_ranges,
+    without_replaceable,
+};
 
+use crate::decisions::log;
 use crate::segment;
 
 const OBJECTS: [SegmentObject; 3] = [SegmentObject::Log, SegmentObject::Indexes, SegmentObject::Manifest];
@@ -47,4 +52,21 @@ fn segments_that_touch_or_overlap_share_a_range() {
         offset_ranges(segments.iter().map(|it| &**it)),
         [Offset(0)..Offset(9), Offset(10)..Offset(12)]
     );
+}
+
+#[test]
+fn missing_segment_is_replaced_only_if_finished_copies_of_the_same_log_have_all_its_offsets() {
+    let local = log(0, &[8, 9], &[(0, 0)]);
+    let entry =
+        |start, end, epoch, state| CatalogEntry { segment: segment(start, end, &[(epoch, start)]), state };
+    let lost = entry(0, 8, 0, CopyFinished);
+    let read = |other: CatalogEntry| {
+        let catalog = [lost.clone(), entry(0, 4, 0, CopyFinished), other];
+        let tier = Tier::new(&without_replaceable(&catalog, &local, |it| it.id == lost.segment.id), &local);
+        Vec::from_iter(tier.segments_from(Offset(0)).iter().map(|it| (it.start.0, it.end.0)))
+    };
+    assert_eq!(read(entry(3, 8, 0, CopyFinished)), [(0, 4), (3, 8)]);
+    for other in [entry(5, 8, 0, CopyFinished), entry(3, 8, 0, CopyStarted), entry(3, 8, 1, CopyFinished)] {
+        assert_eq!(read(other), [(0, 8)]);
+    }
 }

@@ -7,14 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use ottla_model::{Millis, Offset, Uuid};
-use ottla_tier::{RemoteSegment, SegmentState, Tier, missing_object, offset_ranges};
+use ottla_tier::{RemoteSegment, SegmentState, Tier, missing_object, offset_ranges, without_replaceable};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
 use super::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
+use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
 
 /// The most ranges of offsets that a report names.
@@ -97,6 +99,17 @@ impl MissingSegments {
         }
     }
 
+    /// Makes the tier of `snapshot` use other segments instead of the missing ones, where those have all their offsets.
+    pub fn replace_in(&self, snapshot: &mut Snapshot) {
+        let state = self.0.lock();
+        if state.objects.is_empty() {
+            return;
+        }
+        let (listed, log) = (&snapshot.listed, &snapshot.local.log);
+        let usable = without_replaceable(&listed.segments, log, |it| state.objects.contains_key(&it.id));
+        snapshot.tier = Arc::new(Tier::new(&usable, log).after_deletions(&listed.deleted_ends, log));
+    }
+
     /// Describes the missing segments of `tier`, if there are any.
     pub fn problem(&self, handle: &PartitionHandle, tier: &Tier) -> Option<String> {
         let state = self.0.lock();
@@ -109,7 +122,7 @@ impl MissingSegments {
         let noun = if count == 1 { "segment" } else { "segments" };
         Some(format!(
             "the store lacks {count} {noun} with the offsets {offsets}{others}, beginning with the object {key}. Their \
-             local copies are kept, if there are any. {}",
+             local copies are kept, if there are any. `ottla tier rebuild` finds other copies in the store. {}",
             remedy_for_lost_objects(&handle.name, end)
         ))
     }

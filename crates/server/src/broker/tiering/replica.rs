@@ -247,7 +247,8 @@ impl TieredReplica {
 
     /// Publishes the replica's tier to its readers.
     async fn refresh(&self, shared: &Shared) -> Result<Snapshot, TierError> {
-        let snapshot = Snapshot::take(shared, &self.handle).await?;
+        let mut snapshot = Snapshot::take(shared, &self.handle).await?;
+        self.missing.replace_in(&mut snapshot);
         if snapshot.has_recovered_epochs {
             info!(partition = %self.handle.name, "recovering leader epochs from the tier's metadata");
             let epochs = snapshot.local.log.epochs.iter();

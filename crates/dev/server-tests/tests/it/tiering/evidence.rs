@@ -13,7 +13,7 @@ pub fn problem(node: &TestNode) -> Option<String> {
     node.running.node.broker().tiering.as_ref().unwrap().statuses().pop()?.problem
 }
 
-async fn rebuild(node: &TestNode, step: i8) -> RebuildOutline {
+pub async fn rebuild(node: &TestNode, step: i8) -> RebuildOutline {
     let topic_id = node.running.node.image().topics.id("t").unwrap();
     let request =
         RebuildTierRequest { step, partitions: vec![RebuildPartition { topic_id, ..Default::default() }] };

@@ -42,7 +42,7 @@ async fn await_problem(node: &TestNode, text: &str) -> String {
 }
 
 /// Does what `ottla scrub run --all --wait` does.
-async fn scrub(client: &mut Client) {
+pub async fn scrub(client: &mut Client) {
     let request = |action| ScrubRequest { action, topics: None, ..Default::default() };
     assert_eq!(send(client, &request(ACTION_RUN)).await.error_code, 0);
     until_async(async || send(client, &request(ACTION_STATUS)).await.pending_replicas == 0).await;
