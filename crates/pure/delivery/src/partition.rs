@@ -239,7 +239,7 @@ impl SharePartition {
         if config.is_paused || config.is_ordered {
             return Vec::new();
         }
-        self.skip(now, slice::from_ref(&(read.from..read.batches.start)));
+        self.skip_gap(now, read.from..read.batches.start, config);
         if self.is_wide(config) || !read.not_due.is_empty() {
             let admitted = read.batches.start..self.admit(now, read, config);
             let selected = self.select_wide(admitted, request.records_max, request.mode, config);
@@ -327,9 +327,19 @@ impl SharePartition {
 
     /// Archives the available and waiting records below the log start offset. Acquired ones can still be acknowledged.
     pub fn skip_deleted(&mut self, now: Monotonic, log_start: Offset, config: &DeliveryConfig) {
-        let start = self.window.start();
-        if self.skip(now, slice::from_ref(&(start..log_start))) && config.is_ordered {
-            self.store_gap(now, start);
+        self.skip_gap(now, self.window.start()..log_start, config);
+    }
+
+    /// Archives offsets that the log lacks. They count as [`UnstoredGaps`] even without key order, which may begin
+    /// before they are stored.
+    fn skip_gap(&mut self, now: Monotonic, offsets: Range<Offset>, config: &DeliveryConfig) {
+        if !self.skip(now, slice::from_ref(&offsets)) {
+            return;
+        }
+        if config.is_ordered {
+            self.store_gap(now, offsets.start);
+        } else {
+            self.gaps.add(offsets.start);
         }
     }
 

@@ -74,6 +74,30 @@ fn record_that_only_the_leader_has_deleted_holds_its_successor_until_that_is_sto
 }
 
 #[test]
+fn gap_that_was_skipped_without_order_holds_its_successor_only_after_a_switch_to_key_order() {
+    for (is_compacted, is_ordered) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut leader = leader("aa");
+        (leader.batches, leader.config.is_ordered) = (vec![0..1, 1..2], false);
+        if is_compacted {
+            leader.batches.remove(0);
+        } else {
+            leader.log_start = 1;
+        }
+        let read = leader.read(500).unwrap();
+        assert_eq!(leader.acquire("m", 0, &read), []);
+        assert!(leader.start() == 1 && leader.write().is_none());
+
+        leader.config.is_ordered = is_ordered;
+        if is_ordered {
+            assert_eq!(leader.fetch("m", 500), []);
+            leader.wait(500);
+            assert_eq!(leader.write().unwrap().start_offset, Offset(1));
+        }
+        assert_eq!(leader.fetch("m", 500), [(1, 1, 1)]);
+    }
+}
+
+#[test]
 fn aborted_records_hold_no_successor() {
     let mut leader = leader("aaa");
     (leader.batches, leader.aborted) = (vec![0..1, 1..2, 2..3], vec![0..1, 1..2]);
