@@ -56,6 +56,10 @@ impl Node for Host {
         Duration::from_millis(interval_ms.unsigned_abs().min(u32::MAX.into()))
     }
 
+    fn is_fsync_default(&self) -> bool {
+        self.cluster.layers().get(broker_key!("acks.durability")) == "fsync"
+    }
+
     fn client(&self) -> ClientConfig {
         client(self.access.clone())
     }

@@ -263,7 +263,7 @@ impl StartPlan {
         }
         let listed = |finding| (finding, mirror.finding(finding).unwrap_or_default().listed);
         let skipped = [listed(Finding::TopicsLooped), (Finding::TopicsConflicting, conflicting)];
-        let others = [Finding::TopicsMissing, Finding::ConfigsDenied].map(listed);
+        let others = [Finding::TopicsMissing, Finding::ConfigsDenied, Finding::ConfigsDurability].map(listed);
         for (finding, mut topics) in skipped.into_iter().chain(others) {
             topics.retain(|topic| is_chosen(topic));
             match topics.is_empty() {

@@ -304,6 +304,10 @@ mod tests {
             Duration::ZERO
         }
 
+        fn is_fsync_default(&self) -> bool {
+            false
+        }
+
         fn client(&self) -> ClientConfig {
             unreachable!("the applier is given its client")
         }

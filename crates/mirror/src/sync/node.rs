@@ -25,6 +25,9 @@ pub trait Node: Clone + Send + Sync + 'static {
     /// Returns `mirror.metadata.refresh.interval.ms`.
     fn refresh_interval(&self) -> Duration;
 
+    /// Returns whether the broker's `acks.durability` is `fsync`.
+    fn is_fsync_default(&self) -> bool;
+
     /// Returns the config of a client of this cluster, with the broker's own credentials.
     fn client(&self) -> ClientConfig;
 

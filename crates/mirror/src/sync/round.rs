@@ -324,7 +324,8 @@ impl<N: Node> Rounds<N> {
         if let Some(source) = source {
             read::common_prefixes(admin, &self.name, source, &mut topics).await;
         }
-        let mut destination = Destination { topics, ..Destination::default() };
+        let is_fsync_default = self.node.is_fsync_default();
+        let mut destination = Destination { topics, is_fsync_default, ..Destination::default() };
         read::local_details(admin, (source, orders), &mut destination, findings).await;
         let now = Millis(Timestamp::now().0);
         let mut plan = plan(&self.name, &scope, source, &destination, &self.memory, now);
@@ -356,6 +357,12 @@ impl<N: Node> Rounds<N> {
             for finding in [Finding::GroupsDenied, Finding::GroupsHidden] {
                 verification.obstacles.extend(found.get(&finding).map(|all| finding.about(all)));
             }
+            // The finding ends with the stop, which is when the topics begin to acknowledge writes.
+            let unsynced = found.get(&Finding::ConfigsDurability).into_iter().flatten();
+            let unsynced = Vec::from_iter(unsynced.filter(|topic| scope.verified.may_match(topic)));
+            verification
+                .notes
+                .extend((!unsynced.is_empty()).then(|| Finding::ConfigsDurability.about(unsynced)));
             verification
         });
         Ok((plan.timestamp_interval_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())), verification))

@@ -60,6 +60,8 @@ pub struct Destination {
     pub groups: BTreeMap<String, Group>,
     /// Whether `groups` has all groups that exist. An alignment does not end without that.
     pub has_all_groups: bool,
+    /// Whether a topic without `acks.durability` inherits `fsync` from the brokers.
+    pub is_fsync_default: bool,
     /// All ACLs. They are denied if the cluster has no authorizer.
     pub acls: Reading<BTreeSet<AclBinding>>,
 }

@@ -103,7 +103,7 @@ pub struct Verification {
     pub obstacles: Vec<String>,
     /// What differed or was unknown when the round read it, and may be equal in a later round.
     pub differences: Vec<String>,
-    /// What the operator should know about groups that count as verified.
+    /// What the operator should know about groups and topics that count as verified.
     pub notes: Vec<String>,
 }
 
@@ -172,6 +172,8 @@ findings! {
         records until you set their retention and cleanup policy",
     ConfigsInvalid "configs.invalid" "these configs of the source are not valid here, and are not copied; without a \
         valid retention and cleanup policy, a topic keeps all records until you set them",
+    ConfigsDurability "configs.durability" "these topics have acks.durability=fsync in the source, which is not \
+        copied; set acks.durability on them here",
     GroupsDenied "groups.denied" "the source denies DESCRIBE on these groups, so their offsets are not copied",
     GroupsHidden "groups.hidden" "the source may have groups that it does not list, so name all groups in \
         groups.include, or give the mirror's user this right",

@@ -9,6 +9,7 @@ use crate::configs::{Followed, follow, is_compacted};
 use crate::snapshot::{LocalTopic, Reading, SourceTopic};
 use crate::status::Finding;
 
+const DURABILITY: &str = "acks.durability";
 const DELETE_RETENTION_MS_DEFAULT: i64 = 24 * 60 * 60 * 1000;
 
 impl Planner<'_> {
@@ -30,6 +31,14 @@ impl Planner<'_> {
         let followed = follow(&self.scope.selection, source, local);
         for config in &followed.unusable {
             self.find(Finding::ConfigsInvalid, format!("{config} of {topic}"));
+        }
+        // A value on the local topic is the operator's choice.
+        if source.and_then(|it| it.get(DURABILITY)).is_some_and(|(value, _)| value.trim() == "fsync")
+            && !self.destination.is_fsync_default
+            && !local.contains_key(DURABILITY)
+            && !self.scope.selection.excludes_config(DURABILITY)
+        {
+            self.find(Finding::ConfigsDurability, topic);
         }
         Some(followed)
     }

@@ -1,4 +1,4 @@
-//! Topics whose configs are unknown.
+//! Topics whose configs are unknown, or are not copied.
 
 use super::*;
 
@@ -95,4 +95,24 @@ fn stop_keeps_all_records_while_a_policy_rejects_the_retention_of_the_source() {
     assert_eq!(edits(&world.plan()).len(), 0);
     world.set(MARK, "rejected");
     assert_eq!(edits(&world.plan()), KEEPING[2..]);
+}
+
+#[test]
+fn fsync_of_the_source_is_reported_until_the_destination_has_it_or_an_operator_has_chosen() {
+    let remedies: [fn(&mut World); 5] = [
+        |world| world.remote_configs(&[("acks.durability", "kafka")]),
+        |world| world.destination.is_fsync_default = true,
+        |world| world.set("acks.durability", "fsync"),
+        |world| world.set("acks.durability", "kafka"),
+        |world| world.configs.extend([("topic.properties.exclude", "acks\\.durability")]),
+    ];
+    for (number, remedy) in remedies.into_iter().enumerate() {
+        for name in ["acks.durability", "+acks.durability"] {
+            let mut world = World::new("MIRRORING");
+            world.remote_configs(&[(name, "fsync")]);
+            assert_eq!(world.plan(), only(Finding::ConfigsDurability, "t"));
+            remedy(&mut world);
+            assert_eq!(world.plan(), Plan::default(), "remedy {number}");
+        }
+    }
 }
