@@ -3,6 +3,9 @@
 //! When a writer stops a table, it stores the reason in the metadata of the offset that it commits for partition 0.
 //! `ottla iceberg status` reads it there. The reason is not stored in the table, because a failure of the catalog or
 //! the store may be what stopped it. For the same reason, the metadata has a second copy of a table's divergence.
+//!
+//! The writers of all destinations share that metadata. So a writer reads it before each commit to the group, and keeps
+//! the divergences of the others.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +22,9 @@ use crate::system::now_ms;
 const GROUP: &str = "ottla-iceberg";
 /// The most characters of a stored cause. `offset.metadata.max.bytes` is 4096 by default.
 const CAUSE_CHARS_MAX: usize = 900;
+
+/// By destination, the `committed_ms` that a topic's table had when a writer found its log truncated.
+type Divergences = BTreeMap<String, i64>;
 
 /// The group, as the writers of one namespace use it.
 pub struct Group {
@@ -59,11 +65,17 @@ impl Group {
     /// Commits a table's offsets to the group. That also removes a stored stop.
     pub async fn show_lag(&self, offsets: &Offsets) -> Result<(), String> {
         let topic = offsets.source.topic.as_str();
-        let all = offsets
-            .positions
-            .iter()
-            .map(|(index, it)| (TopicPartition::new(topic, *index), Offset(it.offset).into()));
-        self.commit(&all.collect()).await
+        let (_, mut divergences) = self.fetch_first(topic).await.map_err(cannot_commit)?;
+        self.remove_ended(&mut divergences, offsets);
+        let mut all = BTreeMap::new();
+        for (index, position) in &offsets.positions {
+            let mut committed = Committed::from(Offset(position.offset));
+            if *index == 0 && !divergences.is_empty() {
+                committed.metadata = json!({"version": 1, "divergences": divergences}).to_string();
+            }
+            all.insert(TopicPartition::new(topic, *index), committed);
+        }
+        self.commit(&all).await
     }
 
     /// Stores why a table has stopped. `offsets` are its committed ones, and `divergence` is the cause of its
@@ -74,25 +86,29 @@ impl Group {
         (offsets, divergence): (Option<&Offsets>, Option<&str>),
         cause: &str,
     ) -> Result<(), String> {
-        let first = TopicPartition::new(topic, 0);
-        let (offset, divergence) = match offsets {
-            Some(offsets) => {
-                let note =
-                    divergence.map(|cause| json!({"committed_ms": offsets.committed_ms, "cause": cause}));
-                (Offset(offsets.position(0).offset), note)
+        let (mut offset, mut divergences) = self.fetch_first(topic).await.map_err(cannot_commit)?;
+        if let Some(offsets) = offsets {
+            offset = Offset(offsets.position(0).offset);
+            self.remove_ended(&mut divergences, offsets);
+            if let (Some(_), Some(committed_ms)) = (divergence, offsets.committed_ms) {
+                divergences.insert(self.destination.clone(), committed_ms);
             }
-            None => match self.fetch().await?.get(&first) {
-                Some(stored) => (stored.offset, self.own_metadata(stored).map(|it| it["divergence"].clone())),
-                None => (Offset::ZERO, None),
-            },
-        };
+        }
         let metadata = json!({
             "version": 1, "destination": self.destination, "stopped_ms": now_ms(),
             "committed_ms": offsets.and_then(|it| it.committed_ms),
             "cause": format!("{:.CAUSE_CHARS_MAX$}", printable(cause)),
-            "divergence": divergence,
+            "divergences": divergences,
         });
+        let first = TopicPartition::new(topic, 0);
         self.commit(&[(first, Committed { metadata: metadata.to_string(), ..offset.into() })].into()).await
+    }
+
+    /// Removes the divergence of this destination, if its table has committed since.
+    fn remove_ended(&self, divergences: &mut Divergences, offsets: &Offsets) {
+        if divergences.get(&self.destination).copied() < offsets.committed_ms {
+            divergences.remove(&self.destination);
+        }
     }
 
     /// Removes the stop of a table, if one is stored.
@@ -115,13 +131,11 @@ impl Group {
 
     /// Returns the cause of a divergence that was stored for a table with these offsets.
     pub async fn divergence(&self, offsets: &Offsets) -> Result<Option<String>, String> {
-        let first = TopicPartition::new(offsets.source.topic.as_str(), 0);
-        let Some(json) = self.fetch().await?.get(&first).and_then(|it| self.own_metadata(it)) else {
-            return Ok(None);
-        };
-        let note = &json["divergence"];
-        let is_current = offsets.committed_ms.is_some_and(|ms| note["committed_ms"] == ms);
-        Ok(note["cause"].as_str().filter(|_| is_current).map(printable))
+        let topic = offsets.source.topic.as_str();
+        let (_, divergences) = self.fetch_first(topic).await.map_err(cannot_read)?;
+        let is_current =
+            divergences.get(&self.destination).is_some_and(|ms| Some(*ms) == offsets.committed_ms);
+        Ok(is_current.then(|| truncated(topic)))
     }
 
     /// Returns the metadata of an offset, if a writer with this destination has stored it.
@@ -129,21 +143,49 @@ impl Group {
         committed.metadata.parse::<Value>().ok().filter(|it| it["destination"] == self.destination)
     }
 
+    /// Returns the offset that the group has for a topic's partition 0, or else 0, and the divergences in its metadata.
+    async fn fetch_first(&self, topic: &str) -> ottla_client::Result<(Offset, Divergences)> {
+        let first = [TopicPartition::new(topic, 0)];
+        let fetch = self.admin.stable_offsets(GROUP, &first);
+        let fetched = self.admin.client().within(TIMEOUT, "OffsetFetch", fetch).await?;
+        let Some(stored) = fetched.get(&first[0]) else { return Ok((Offset::ZERO, Divergences::new())) };
+        let json = stored.metadata.parse::<Value>().unwrap_or_default();
+        let entries = json["divergences"].as_object().into_iter().flatten();
+        let divergences: Divergences =
+            entries.filter_map(|(destination, ms)| Some((destination.clone(), ms.as_i64()?))).collect();
+        Ok((stored.offset, divergences))
+    }
+
     async fn fetch(&self) -> Result<BTreeMap<TopicPartition, Committed>, String> {
         let fetched =
             self.admin.client().within(TIMEOUT, "OffsetFetch", self.admin.committed_offsets(GROUP)).await;
-        fetched.map_err(|error| {
-            format!("cannot read the group {GROUP}, which shows why a writer has stopped: {error}")
-        })
+        fetched.map_err(cannot_read)
     }
 
     async fn commit(&self, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<(), String> {
         let commit =
             self.admin.client().within(TIMEOUT, "OffsetCommit", self.admin.commit_offsets(GROUP, offsets));
-        commit.await.map_err(|error| {
-            format!("cannot commit offsets to the group {GROUP}, which only shows the lag and stopped tables: {error}")
-        })
+        commit.await.map_err(cannot_commit)
     }
+}
+
+/// Returns the cause of a divergence that only the group has.
+fn truncated(topic: &str) -> String {
+    format!(
+        "a writer has found that the log has been truncated below the table's offsets. To continue at those offsets, \
+         without any new records before them, run `ottla iceberg adopt FILE {topic}`; to copy the whole topic again, \
+         add --to-earliest"
+    )
+}
+
+fn cannot_read(error: ottla_client::Error) -> String {
+    format!("cannot read the group {GROUP}, which shows why a writer has stopped: {error}")
+}
+
+fn cannot_commit(error: ottla_client::Error) -> String {
+    format!(
+        "cannot commit offsets to the group {GROUP}, which only shows the lag and stopped tables: {error}"
+    )
 }
 
 fn printable(text: &str) -> String {

@@ -156,20 +156,45 @@ fn table_past_the_log_end_stays_stopped_after_the_log_has_grown() {
     until(|| lake.command("status FILE").output().unwrap().status.success());
 }
 
+const TRUNCATED: &str = "the log has been truncated below the table's offsets";
+
+/// Stops a table at offset 1 for a truncated log, leaves that stop only in the group, and lets the log grow again.
+fn diverge_without_the_property(lake: &Lake) {
+    replace(&lake.metadata_file("orders"), r#"{\"0\":1"#, r#"{\"0\":3"#);
+    lake.copy(1, "next offset 3 is past the log end 1");
+    replace(&lake.metadata_file("orders"), "ottla.divergence", "another.property");
+    lake.send("orders", "b c d");
+}
+
 #[test]
 fn table_past_the_log_end_stays_stopped_after_a_restart_although_it_lacks_the_property() {
     let lake = Lake::start("");
     lake.copy_each(&["a"]);
-    replace(&lake.metadata_file("orders"), r#"{\"0\":1"#, r#"{\"0\":3"#);
-    let cause = "next offset 3 is past the log end 1";
-    lake.copy(1, cause);
-    replace(&lake.metadata_file("orders"), "ottla.divergence", "another.property");
-    lake.send("orders", "b c d");
+    diverge_without_the_property(&lake);
     lake.expect("adopt FILE orders", 2, "the log has been truncated");
-    lake.copy(1, cause);
+    lake.copy(1, TRUNCATED);
     assert_eq!(lake.values(), "a");
 
     lake.expect("adopt FILE orders --to-earliest --yes", 0, "adopted");
     lake.copy(0, "");
     assert_eq!(lake.values(), "a a b c d");
+}
+
+#[test]
+fn divergence_in_the_group_outlasts_the_commits_and_stops_of_other_namespaces() {
+    let mut lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    diverge_without_the_property(&lake);
+    lake.configs = "iceberg.namespace=working".into();
+    lake.copy(0, "records=4");
+    let stop = "iceberg.mode=value_schema_id_prefix\niceberg.invalid.record.action=stop";
+    lake.configs = format!("{stop}\niceberg.namespace=stopped");
+    lake.copy(1, "is invalid");
+    lake.configs.clear();
+    lake.copy(1, TRUNCATED);
+    assert_eq!(lake.values(), "a");
+
+    lake.configs = "iceberg.namespace=working".into();
+    lake.copy_each(&["e"]);
+    lake.expect("status FILE", 0, "");
 }
