@@ -14,9 +14,11 @@ use ottla_client::consumer::Committed;
 use ottla_model::{Offset, TopicPartition};
 use ottla_tables::Offsets;
 use serde_json::{Value, json};
+use tracing::{debug, warn};
 
 use crate::cluster::TIMEOUT;
 use crate::config::Config;
+use crate::error::Error;
 use crate::system::now_ms;
 
 const GROUP: &str = "ottla-iceberg";
@@ -48,6 +50,44 @@ impl Stop {
     /// Returns whether the table has committed again since this stop. `offsets` are the table's current offsets.
     pub(crate) fn is_over(&self, offsets: &Offsets) -> bool {
         offsets.committed_ms > self.committed_ms.or(Some(self.at_ms))
+    }
+}
+
+/// What the group shows of a table's divergence.
+#[derive(Debug)]
+pub enum Divergence {
+    /// A writer has stored one for the table's offsets. Contains the cause.
+    Stored(String),
+    /// The group has none for these offsets.
+    Absent,
+    /// The group cannot be read, and the table's writers have not used it, or this user may not. Rights on the group
+    /// are optional.
+    Unused,
+    /// The group cannot be read, and may have one. Contains the outage, which a writer waits out.
+    Unknown(Error),
+}
+
+impl Divergence {
+    /// Decides for a table with these `offsets`. `stored` is the entry of its destination, or the group's error.
+    fn decide(stored: ottla_client::Result<Option<i64>>, offsets: &Offsets) -> Self {
+        let topic = offsets.source.topic.as_str();
+        match stored {
+            Ok(Some(ms)) if Some(ms) == offsets.committed_ms => Self::Stored(truncated(topic)),
+            Ok(_) => Self::Absent,
+            Err(_) if !offsets.uses_group => Self::Unused,
+            Err(error) => {
+                let text = format!(
+                    "cannot rule out a truncated log, because the group {GROUP} cannot be read: {error}"
+                );
+                if Error::Client(error).is_permanent() {
+                    warn!(topic, "{text}");
+                    return Self::Unused;
+                }
+                Self::Unknown(Error::Outage(format!(
+                    "{text}. The table continues once it can be read, or after `ottla iceberg adopt FILE {topic}`"
+                )))
+            }
+        }
     }
 }
 
@@ -129,13 +169,14 @@ impl Group {
         Ok(self.fetch().await?.into_iter().filter_map(parse).collect())
     }
 
-    /// Returns the cause of a divergence that was stored for a table with these offsets.
-    pub async fn divergence(&self, offsets: &Offsets) -> Result<Option<String>, String> {
+    /// Returns whether a divergence was stored for a table with these offsets.
+    pub async fn divergence(&self, offsets: &Offsets) -> Divergence {
         let topic = offsets.source.topic.as_str();
-        let (_, divergences) = self.fetch_first(topic).await.map_err(cannot_read)?;
-        let is_current =
-            divergences.get(&self.destination).is_some_and(|ms| Some(*ms) == offsets.committed_ms);
-        Ok(is_current.then(|| truncated(topic)))
+        let fetched = self.fetch_first(topic).await;
+        if let Err(error) = &fetched {
+            debug!(topic, "cannot read the group {GROUP}: {error}");
+        }
+        Divergence::decide(fetched.map(|(_, all)| all.get(&self.destination).copied()), offsets)
     }
 
     /// Returns the metadata of an offset, if a writer with this destination has stored it.
@@ -159,7 +200,9 @@ impl Group {
     async fn fetch(&self) -> Result<BTreeMap<TopicPartition, Committed>, String> {
         let fetched =
             self.admin.client().within(TIMEOUT, "OffsetFetch", self.admin.committed_offsets(GROUP)).await;
-        fetched.map_err(cannot_read)
+        fetched.map_err(|error| {
+            format!("cannot read the group {GROUP}, which shows why a writer has stopped: {error}")
+        })
     }
 
     async fn commit(&self, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<(), String> {
@@ -178,10 +221,6 @@ fn truncated(topic: &str) -> String {
     )
 }
 
-fn cannot_read(error: ottla_client::Error) -> String {
-    format!("cannot read the group {GROUP}, which shows why a writer has stopped: {error}")
-}
-
 fn cannot_commit(error: ottla_client::Error) -> String {
     format!(
         "cannot commit offsets to the group {GROUP}, which only shows the lag and stopped tables: {error}"
@@ -190,4 +229,38 @@ fn cannot_commit(error: ottla_client::Error) -> String {
 
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::ErrorCode;
+    use ottla_tables::Source;
+
+    use super::*;
+
+    fn decide(stored: ottla_client::Result<Option<i64>>, uses_group: bool) -> Divergence {
+        let source = Source { topic: "orders".into(), cluster_id: "c".into(), topic_id: None };
+        let offsets = Offsets { committed_ms: Some(7), uses_group, ..Offsets::new(source, BTreeMap::new()) };
+        Divergence::decide(stored, &offsets)
+    }
+
+    #[test]
+    fn stored_divergence_applies_only_to_the_commit_that_it_names() {
+        for uses_group in [false, true] {
+            assert!(matches!(decide(Ok(Some(7)), uses_group), Divergence::Stored(_)));
+            assert!(matches!(decide(Ok(Some(6)), uses_group), Divergence::Absent));
+            assert!(matches!(decide(Ok(None), uses_group), Divergence::Absent));
+        }
+    }
+
+    #[test]
+    fn only_an_outage_of_a_group_that_the_table_uses_is_waited_out() {
+        let outage = ottla_client::Error::TimedOut { what: "OffsetFetch".into(), after: TIMEOUT, last: None };
+        let denial = ottla_client::Error::from(ErrorCode::GroupAuthorizationFailed);
+        assert!(matches!(decide(Err(outage.clone()), true), Divergence::Unknown(Error::Outage(_))));
+        assert!(matches!(decide(Err(denial.clone()), true), Divergence::Unused));
+        for error in [outage, denial] {
+            assert!(matches!(decide(Err(error), false), Divergence::Unused));
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Topic};
 use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::group::{Group, Stop};
+use crate::group::{Divergence, Group, Stop};
 use crate::memory::Memory;
 use crate::open::stored_offsets;
 use crate::system::Retries;
@@ -19,6 +19,9 @@ use crate::table::Table;
 use crate::{last_rows, position, snapshots};
 
 const ADOPT_ATTEMPTS: usize = 5;
+/// The warning for an adoption that keeps the offsets despite [`Divergence::Unknown`].
+const UNREAD_GROUP: &str = "cannot read the group ottla-iceberg; if a writer has stopped for a truncated log, any new \
+                            records before these offsets are skipped";
 
 /// The access to the topics and the tables of one config.
 pub struct Inspector {
@@ -236,6 +239,8 @@ impl Inspector {
             (after, warning) = position::actual(access, metadata, &topic, &stored).await?;
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
+        // An adoption also releases a table whose group stays unavailable.
+        after.uses_group = restart == Restart::Rows && before.as_ref().is_some_and(|it| it.uses_group);
 
         let mut status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // A repair proceeds despite a problem, because the rows may be those of an earlier topic. The next run then
@@ -244,7 +249,16 @@ impl Inspector {
             return Err(problem);
         }
         let divergence = match (metadata.divergence(), &before) {
-            (None, Some(before)) => self.group.divergence(before).await.unwrap_or_default(),
+            (None, Some(before)) => match self.group.divergence(before).await {
+                Divergence::Stored(cause) => Some(cause),
+                Divergence::Absent | Divergence::Unused => None,
+                // The repair's commit would end a stop that only the group has.
+                Divergence::Unknown(error) if restart == Restart::Rows => return Err(error),
+                Divergence::Unknown(_) => {
+                    status.warning = keeps_offsets.then(|| UNREAD_GROUP.into());
+                    None
+                }
+            },
             (stored, _) => stored,
         };
         match (restart, &before, divergence) {

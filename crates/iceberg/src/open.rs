@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use ottla_client::consumer::EncodedBatch;
 use ottla_tables::{History, NewTable, Offsets, TableMetadata, TableSchema, table_name};
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use crate::cluster::{ByPartition, Topic};
 use crate::config::Mode;
 use crate::context::{Context, Until};
 use crate::decoder::{Decoder, Obstacle, Upcoming, payload_budget};
 use crate::error::{Error, Result};
+use crate::group::Divergence;
 use crate::position;
 use crate::reader::{Reader, distance};
 use crate::table::{Table, warn_of_time};
@@ -77,15 +78,19 @@ pub async fn open(context: &Context, topic: &Topic, has_existed: &mut bool) -> R
     }
     // Brokers that have been upgraded report a topic id for the first time.
     offsets.source = topic.source.clone();
+    let mut divergence = version.metadata.divergence().or(divergence);
+    if divergence.is_none() {
+        // The writer that found it may have been unable to store it in the table.
+        match context.group.divergence(&offsets).await {
+            Divergence::Stored(cause) => divergence = Some(cause),
+            Divergence::Absent => offsets.uses_group = true,
+            Divergence::Unused => {}
+            Divergence::Unknown(error) => return Err(error),
+        }
+    }
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);
     let mut table = Table::new(Arc::clone(catalog), (version, history), offsets, context.memory.share())?;
-    table.divergence = table.divergence.or(divergence);
-    if table.divergence.is_none() {
-        // The writer that found it may have been unable to store it in the table. The group is optional, because the
-        // ACLs may deny it.
-        let stored = context.group.divergence(&table.committed).await;
-        table.divergence = stored.inspect_err(|error| debug!(table = name, "{error}")).unwrap_or_default();
-    }
+    table.divergence = divergence;
     let wanted = config.of_topic(&topic.source.topic);
     if wanted.mode == Mode::KeyValue && table.layout.has_value_columns() {
         warn!(table = name, "the mode is key_value, so new rows leave the table's other columns null");

@@ -437,6 +437,10 @@ impl<'a> Worker<'a> {
         } else if self.belongs_to_topic(&table.committed) {
             let shown = self.context.group.show_lag(&table.committed).await;
             self.may_have_stored_stop &= shown.is_err();
+            if shown.is_ok() {
+                // The group may have failed when the table was opened. Changing both values causes no extra commit.
+                (table.committed.uses_group, table.offsets.uses_group) = (true, true);
+            }
             self.warn_of_group(shown);
         }
         let (topic, retention_ms) = (&**self.name, self.context.config.snapshot_retention_ms);

@@ -22,6 +22,9 @@ pub struct Offsets {
     /// Whether the table has restarted from the beginning of another log, so that it may have older rows past its
     /// positions. It is `None` for a table of version 0.4.0, which did not record this.
     pub has_restarted: Option<bool>,
+    /// Whether a writer of the table has been able to use the group `ottla-iceberg`. The group may then have the only
+    /// evidence of a truncated log.
+    pub uses_group: bool,
 }
 
 /// The identity of a topic.
@@ -78,7 +81,14 @@ impl Source {
 impl Offsets {
     /// Returns the offsets of a new table.
     pub fn new(source: Source, positions: BTreeMap<i32, Position>) -> Self {
-        Self { source, positions, committed_ms: None, skipped: BTreeMap::new(), has_restarted: Some(false) }
+        Self {
+            source,
+            positions,
+            committed_ms: None,
+            skipped: BTreeMap::new(),
+            has_restarted: Some(false),
+            uses_group: false,
+        }
     }
 
     /// Returns the position in a partition.
@@ -128,6 +138,7 @@ impl Offsets {
                 .filter_map(|(partition, count)| partition.parse().ok().zip(count.as_i64()))
                 .collect(),
             has_restarted: json["restarted"].as_bool(),
+            uses_group: json["uses_group"] == true,
         })
     }
 
@@ -139,11 +150,15 @@ impl Offsets {
                 .collect()
         };
         let Source { topic, cluster_id, topic_id } = &self.source;
-        json!({
+        let mut json = json!({
             "version": 1, "cluster_id": cluster_id, "topic": topic, "topic_id": topic_id,
             "offsets": by_partition(|it| Some(it.offset)),
             "leader_epochs": by_partition(|it| it.leader_epoch.map(i64::from)),
             "committed_ms": self.committed_ms, "skipped": self.skipped, "restarted": self.has_restarted,
-        })
+        });
+        if self.uses_group {
+            json["uses_group"] = true.into();
+        }
+        json
     }
 }

@@ -198,3 +198,53 @@ fn divergence_in_the_group_outlasts_the_commits_and_stops_of_other_namespaces() 
     lake.copy_each(&["e"]);
     lake.expect("status FILE", 0, "");
 }
+
+/// Starts a lake whose node allows everything that no ACL names.
+fn lake_with_an_authorizer() -> Lake {
+    let mut lake = Lake::start("");
+    lake.node.stop(Signal::TERM);
+    let listener = format!("schema.registry.listener={}", lake.registry);
+    let mut arguments = vec!["--port", lake.address.rsplit(':').next().unwrap(), "--data", "guarded"];
+    for config in [
+        listener.as_str(),
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ] {
+        arguments.extend(["--override", config]);
+    }
+    lake.node = lake.home.dev(&arguments);
+    lake.node.wait_for("the schema registry is at");
+    prints(&lake.address, "topics create orders -p 1");
+    lake
+}
+
+/// An ACL that denies the group to all other users.
+const RESERVATION: &str = "alice --operation read --group ottla-iceberg";
+
+fn is_group_unreadable(lake: &Lake) -> bool {
+    stderr(&lake.command("status FILE").output().unwrap()).contains("cannot read the group")
+}
+
+fn deny_group(lake: &Lake) {
+    prints(&lake.address, &format!("acls add {RESERVATION}"));
+    until(|| is_group_unreadable(lake));
+}
+
+fn allow_group(lake: &Lake) {
+    prints(&lake.address, &format!("acls remove {RESERVATION} --yes"));
+    until(|| !is_group_unreadable(lake));
+}
+
+#[test]
+fn table_continues_with_a_warning_after_its_writer_has_lost_the_rights_on_the_group() {
+    let lake = lake_with_an_authorizer();
+    deny_group(&lake);
+    lake.copy_each(&["a"]);
+    allow_group(&lake);
+    lake.copy_each(&["b"]);
+
+    deny_group(&lake);
+    lake.send("orders", "c");
+    lake.copy(0, "cannot rule out a truncated log");
+    assert_eq!(lake.values(), "a b c");
+}
