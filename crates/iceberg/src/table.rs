@@ -344,9 +344,14 @@ impl Table {
         Plan::new(shape, &self.layout).map(Ok).map_err(|cause| Error::Changed(cause.0))
     }
 
+    /// Returns whether the table has a divergence that its properties lack.
+    pub fn has_unrecorded_divergence(&self) -> bool {
+        self.divergence.is_some() && self.version.metadata.divergence().is_none()
+    }
+
     /// Records a divergence in the table, after the last rows before it have been committed.
     pub async fn record_divergence(&mut self) -> Result<()> {
-        if self.divergence.is_none() || self.version.metadata.divergence().is_some() {
+        if !self.has_unrecorded_divergence() {
             return Ok(());
         }
         self.reload().await?;

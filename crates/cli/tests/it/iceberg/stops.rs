@@ -1,5 +1,7 @@
 //! Tables that stop and continue, what `status` shows of that, and the limits that prevent a stop.
 
+use std::os::unix::fs::PermissionsExt;
+
 use ottla_timers::Timer;
 
 use super::*;
@@ -247,4 +249,26 @@ fn table_continues_with_a_warning_after_its_writer_has_lost_the_rights_on_the_gr
     lake.send("orders", "c");
     lake.copy(0, "cannot rule out a truncated log");
     assert_eq!(lake.values(), "a b c");
+}
+
+#[test]
+fn writer_exits_for_a_truncated_log_only_once_the_table_has_the_property() {
+    let (_timer, lake) = (Timer::IcebergRefusal.set_ms(100), Lake::start(""));
+    lake.copy_each(&["a"]);
+    replace(&lake.metadata_file("orders"), r#"{\"0\":1"#, r#"{\"0\":3"#);
+    let folder = lake.path("orders/metadata");
+    let set_mode = |mode| fs::set_permissions(&folder, fs::Permissions::from_mode(mode)).unwrap();
+    set_mode(0o555);
+    // Root may write in spite of the mode, unless it gives up that capability.
+    let prefix = match fs::write(folder.join(".probe"), "") {
+        Ok(()) => "setpriv --bounding-set=-dac_override --inh-caps=-dac_override",
+        Err(_) => "",
+    };
+    let mut writer = Node::spawn(&mut lake.home.shell(&format!("exec {prefix} ottla iceberg run FILE")));
+    (0..3).for_each(|_| writer.wait_for("trying again in 0 s: the table's next offset 3"));
+    assert!(lake.metadata("orders").divergence().is_none());
+
+    set_mode(0o755);
+    assert_eq!(writer.end().code(), Some(1), "{}", writer.log);
+    assert!(lake.metadata("orders").divergence().is_some());
 }
