@@ -268,9 +268,13 @@ async fn adopt(
             "continue {name} at these offsets, where its rows end, and copy the records up to the old ones"
         ),
     })?;
-    let before = plan.before.clone();
+    let (before, is_intact) = (plan.before.clone(), plan.is_intact);
     inspector.adopt(plan).await?;
-    let done = if restart == Restart::Rows { "corrected the offsets of" } else { "adopted" };
-    note!("{done} {topic}; a running `ottla iceberg run` continues the table within 30 s");
+    if restart == Restart::Rows && is_intact {
+        note!("found nothing to correct in the offsets of {topic}");
+    } else {
+        let done = if restart == Restart::Rows { "corrected the offsets of" } else { "adopted" };
+        note!("{done} {topic}; a running `ottla iceberg run` continues the table within 30 s");
+    }
     Ok(before.map(|it| inspector.into_config_up_to(&it)).transpose()?)
 }

@@ -81,6 +81,8 @@ pub struct AdoptPlan {
     /// The id of the snapshot that the stored offsets belong to, if the table was rolled back past that snapshot and it
     /// has not expired.
     pub rolled_back: Option<i64>,
+    /// Whether the offsets stay as they are, and the snapshots show no difference from them.
+    pub is_intact: bool,
     table: Table,
 }
 
@@ -282,9 +284,10 @@ impl Inspector {
         }
 
         let rolled_back = rolled_back_snapshot(metadata, &history, before.as_ref());
+        let is_intact = !history.differs() && before.as_ref() == Some(&after);
         let share = Memory::new(self.config.buffer_bytes).share();
         let table = Table::new(Arc::clone(&self.catalog), (version, history), after, share)?;
-        Ok(AdoptPlan { before, after: status, rolled_back, table })
+        Ok(AdoptPlan { before, after: status, rolled_back, is_intact, table })
     }
 
     /// Moves the positions in `after` to the table's stored offsets, if it has any. Fails if the table needs a repair

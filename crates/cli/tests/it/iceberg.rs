@@ -471,6 +471,15 @@ fn rollback_stops_the_table_until_the_repair_has_copied_the_missing_records_once
 }
 
 #[test]
+fn repair_of_an_intact_table_reports_no_correction() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b"]);
+    let output = lake.expect("repair FILE orders --yes", 0, "found nothing to correct");
+    assert!(!stderr(&output).contains("corrected"), "{output:?}");
+    assert_eq!(lake.values(), "a b");
+}
+
+#[test]
 fn repair_names_and_keeps_the_rolled_back_snapshot_with_rows_that_the_topic_has_deleted() {
     let mut lake = Lake::start("");
     lake.copy_each(&["a", "b c"]);
