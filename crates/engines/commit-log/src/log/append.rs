@@ -164,8 +164,8 @@ impl Log {
         Ok(written?)
     }
 
-    /// As [`Self::append_as_follower`], for a replica that may be elected. If the log restarts at the first batch, a
-    /// kill before that batch is written leaves it empty at its former start. This costs two checkpoints.
+    /// As [`Self::append_as_follower`], for a replica that may be elected. If the log restarts at the first batch, it
+    /// keeps its log start offset, also if that batch is not written or is lost. This can cost a checkpoint.
     pub fn append_as_electable_follower(
         &mut self,
         batches: impl AsRef<[Batch]> + IntoIterator<Item = Batch>,
@@ -177,7 +177,11 @@ impl Log {
             return self.append_as_follower(batches, now);
         };
         self.check_all_verbatim(batches.as_ref())?;
-        self.restart_durably_for(offset, now, |log| log.append_as_follower(batches, now))?
+        let start = self.log_start_offset().max(offset);
+        self.begin_restart_inside(offset, now)?;
+        let appended = self.append_as_follower(batches, now);
+        let ended = self.end_restart_inside(start, now);
+        appended.and_then(|info| Ok(ended.map(|()| info)?))
     }
 
     /// Checks that a leader's batches may follow the log end and each other.

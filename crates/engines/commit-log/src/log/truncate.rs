@@ -107,23 +107,26 @@ impl Log {
         self.truncate_fully_and_start_at(offset, now)
     }
 
-    /// Restarts the log at `offset`, the base of a batch that holds its end, and calls `append` to write that batch.
-    /// Until then the checkpoint keeps the former log start offset, so that a crash does not lower the log end.
-    pub(super) fn restart_durably_for<T>(
-        &mut self,
-        offset: Offset,
-        now: Millis,
-        append: impl FnOnce(&mut Self) -> T,
-    ) -> Result<T, StorageError> {
+    /// Restarts the log at `offset`, the base of a batch that holds its end. The caller appends that batch, and then
+    /// calls [`Self::end_restart_inside`]. The checkpoint keeps the former log start offset, so that a crash does not
+    /// lower the log end.
+    pub fn begin_restart_inside(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        self.check_online()?;
         let stored = self.store_pending_start(self.log_start_offset().max(offset));
         let removed = stored.and_then(|()| self.remove_all(offset));
         let created = removed.and_then(|()| self.create_only_segment(offset, offset, now));
-        self.or_offline(created)?;
-        let appended = append(self);
-        if !self.is_offline() {
-            self.or_offline(self.release_pending_start(offset))?;
+        self.or_offline(created)
+    }
+
+    /// Moves the log start offset back to `start`, where it was before [`Self::begin_restart_inside`]. If the batch has
+    /// not been written, the log is empty there again.
+    pub fn end_restart_inside(&mut self, start: Offset, now: Millis) -> Result<(), StorageError> {
+        self.check_online()?;
+        if self.log_end_offset() < start {
+            return self.truncate_fully_and_start_at(start, now);
         }
-        Ok(appended)
+        self.raise_log_start(start);
+        self.or_offline(self.release_pending_start(start))
     }
 
     /// Stores the log start offset of a restart. Other threads' checkpoints keep it until the restart is done.

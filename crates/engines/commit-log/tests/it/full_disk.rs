@@ -392,3 +392,20 @@ fn copy_into_a_replaced_segment_leaves_a_quarter_of_the_reserve() {
     assert_eq!((log.synced_offset(), log.is_offline()), (Offset(0), true));
     assert_eq!(reserved_bytes(&disk), RESERVE_BYTES / 4);
 }
+
+#[test]
+fn electable_follower_keeps_its_log_end_if_the_batch_around_it_finds_the_disk_full() {
+    let (_, _, mut leader) = new_log(&config());
+    append(&mut leader, batch(5, 10_000, NOW.0));
+    let batches = read_all(&leader.view(), Offset(0), 1 << 20);
+    let (disk, dir) = small_disk();
+    let mut log = create(&dir, &config());
+    log.restart_durably_at(Offset(3), NOW).unwrap();
+    fill(&disk, 0);
+    log.append_as_electable_follower(batches.clone(), NOW).unwrap_err();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(3)));
+
+    free(&disk, &dir);
+    log.append_as_electable_follower(batches, NOW).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(5)));
+}

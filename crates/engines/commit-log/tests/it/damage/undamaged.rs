@@ -194,8 +194,8 @@ fn restart_inside_a_batch_that_is_interrupted_at_any_step_never_lowers_the_log_e
             let (_, dir, log) = restart(&image, &settings());
             assert!(dir.findings().is_empty(), "step {step}: {:?}", dir.findings());
             let offsets = (log.log_start_offset().0, log.log_end_offset().0);
-            assert!([(7, 7), (7, 10), (5, 10)].contains(&offsets), "step {step}: {offsets:?}");
-            assert!(appended.is_err() || offsets == (5, 10), "step {step}: {offsets:?}");
+            assert!([(7, 7), (7, 10)].contains(&offsets), "step {step}: {offsets:?}");
+            assert!(appended.is_err() || offsets == (7, 10), "step {step}: {offsets:?}");
         }
         if appended.is_ok() {
             return;

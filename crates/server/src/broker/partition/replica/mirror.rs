@@ -139,18 +139,36 @@ impl Partition {
                 return Err(MirrorWriteError::NotEnoughReplicas);
             }
             // The log start offset may be inside the first batch.
-            let is_inside = first < end && self.log.log_start_offset() == end;
-            if is_inside {
-                self.cut(epoch, Cut::Restart(first))?;
-            }
-            self.write_mirrored(batches)?;
-            if is_inside {
-                self.log.set_high_watermark(self.log.high_watermark().max(end));
-                self.raise_log_start(end);
+            if first < end && self.log.log_start_offset() == end {
+                self.write_mirrored_from(epoch, first, batches)?;
+            } else {
+                self.write_mirrored(batches)?;
             }
         }
         self.raise_log_start(log_start.min(self.log.high_watermark()));
         Ok(())
+    }
+
+    /// Writes batches to an empty log that starts after their `first` offset. It never ends below its start.
+    fn write_mirrored_from(
+        &mut self,
+        epoch: LeaderEpoch,
+        first: Offset,
+        batches: Vec<Batch>,
+    ) -> Result<(), MirrorWriteError> {
+        let start = self.log.log_start_offset();
+        self.reject_waiting(ErrorCode::NotLeaderOrFollower);
+        self.log.begin_restart_inside(first, clock::now())?;
+        self.lead_cut_log(epoch);
+        let written = self.write_mirrored(batches);
+        if self.log.log_end_offset() < start {
+            self.cut(epoch, Cut::Restart(start))?;
+        } else {
+            self.log.set_high_watermark(self.log.high_watermark().max(start));
+            self.raise_log_start(start);
+            self.log.end_restart_inside(start, clock::now())?;
+        }
+        written
     }
 
     fn write_mirrored(&mut self, batches: Vec<Batch>) -> Result<(), MirrorWriteError> {
@@ -213,6 +231,12 @@ impl Partition {
             Cut::At(offset) => self.log.truncate_to(offset, clock::now())?,
             Cut::Restart(offset) => self.log.restart_durably_at(offset, clock::now())?,
         }
+        self.lead_cut_log(epoch);
+        Ok(())
+    }
+
+    /// Tells the leader's state, the readers and the tier that the log has been truncated or has restarted.
+    fn lead_cut_log(&mut self, epoch: LeaderEpoch) {
         self.log.become_leader(epoch);
         let offsets = self.log_offsets();
         if let Role::Leads(leader) = &mut self.role {
@@ -224,7 +248,6 @@ impl Partition {
         self.handle.followers.notify(Change::Urgent);
         self.handle.tier.get().iter().for_each(|(_, refresh)| refresh.notify_one());
         self.sync_if_durable();
-        Ok(())
     }
 
     /// Returns the producer id and the first offset of each open transaction, by offset.

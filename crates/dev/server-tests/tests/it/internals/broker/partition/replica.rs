@@ -9,6 +9,7 @@ use ottla_commit_log::{
     AppendOrigin, Disk, Disposition, FileCache, Log, LogConfig, LogContext, LogDir, OpenMode, ReadLimit,
     SimDisk, SyncKind, TailBudget, Tiering,
 };
+use ottla_metadata::configs::mirrors::{MirrorState, PartitionSet, TopicMirror};
 use ottla_metadata::configs::ownership::given_up_name;
 use ottla_metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, Provenance};
 use ottla_model::{
@@ -555,8 +556,8 @@ async fn only_a_follower_that_may_be_elected_restarts_its_log_durably() {
 }
 
 /// Returns a batch with the offsets 18 to 22.
-fn batch_around_20() -> Batch {
-    let mut builder = BatchBuilder::default().base_offset(Offset(18)).leader_epoch(LeaderEpoch(0));
+fn batch_around_20(epoch: LeaderEpoch) -> Batch {
+    let mut builder = BatchBuilder::default().base_offset(Offset(18)).leader_epoch(epoch);
     (0..5).for_each(|_| builder.append(Millis(1), None, Some(b"v")));
     Batch::parse(&builder.build()).unwrap()
 }
@@ -567,7 +568,7 @@ async fn electable_follower_keeps_its_log_end_if_it_is_killed_while_it_restarts_
     let append: fn(&mut Partition) -> bool = |partition| {
         let replicated = Replicated {
             epoch: LeaderEpoch(0),
-            batches: vec![batch_around_20()].into(),
+            batches: vec![batch_around_20(LeaderEpoch(0))].into(),
             high_watermark: Offset(23),
             log_start: Offset(20),
         };
@@ -576,4 +577,25 @@ async fn electable_follower_keeps_its_log_end_if_it_is_killed_while_it_restarts_
     for sets in [IN_SYNC, ELIGIBLE] {
         assert_eq!(lowest_end_after_kill(sets, prepare, append).await, Offset(20), "{sets:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mirror_leader_keeps_its_log_end_if_it_is_killed_while_it_restarts_inside_a_batch() {
+    let prepare: fn(&mut Partition) = |partition| {
+        let mirror = TopicMirror {
+            name: "m".into(),
+            state: MirrorState::Mirroring,
+            source_topic_id: None,
+            writable: PartitionSet::default(),
+        };
+        partition.set_mirror(Some(Arc::new(mirror)), &[]);
+        let (replicas, leader_epoch) = (vec![NodeId(1)], LeaderEpoch(1));
+        partition.apply(&Registration { replicas, leader_epoch, ..registration(NodeId(1)) }, Monotonic(1));
+        assert!(partition.skip_mirrored((leader_epoch, Offset(8)), Offset(20)).is_ok());
+    };
+    let append: fn(&mut Partition) -> bool = |partition| {
+        let epoch = LeaderEpoch(1);
+        partition.append_mirrored((epoch, Offset(20)), vec![batch_around_20(epoch)], Offset(20)).is_ok()
+    };
+    assert_eq!(lowest_end_after_kill(IN_SYNC, prepare, append).await, Offset(20));
 }
