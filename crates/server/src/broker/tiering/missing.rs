@@ -13,7 +13,7 @@ use ottla_model::{Millis, Offset, Uuid};
 use ottla_tier::{RemoteSegment, SegmentState, Tier, missing_object, offset_ranges, without_replaceable};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::{debug, error};
+use tracing::{debug, error, warn};
 
 use super::shared::{Shared, TierError, partition_id, remedy_for_lost_objects};
 use super::snapshot::Snapshot;
@@ -157,9 +157,20 @@ impl MissingSegments {
             }
         };
         if let Some(problem) = problem().filter(|_| !was_reported) {
-            error!(partition = %handle.name, "{problem}");
+            if self.are_replaceable(shared, handle).await {
+                warn!(partition = %handle.name, "the store lacks segments, but others have all their offsets");
+            } else {
+                error!(partition = %handle.name, "{problem}");
+            }
         }
         has_changed
+    }
+
+    /// Returns whether other listed segments are known to have all offsets of the missing ones.
+    async fn are_replaceable(&self, shared: &Shared, handle: &PartitionHandle) -> bool {
+        let Ok(mut snapshot) = Snapshot::take(shared, handle).await else { return false };
+        self.replace_in(&mut snapshot);
+        self.problem(handle, &snapshot.tier).is_none()
     }
 }
 
