@@ -256,8 +256,9 @@ impl<'a> Worker<'a> {
         let is_dropped_again = is_dropped && self.stopped.as_ref().is_some_and(|it| it.was_dropped);
         // A lasting stop probably needs an operator. A server's rejection may pass, if the table has worked before.
         // Lasting stops end the process, which must not happen while it may have the only evidence of a divergence.
-        let is_lasting = (!cause.is_refusal() || !self.has_worked || is_dropped_again)
-            && !table.is_some_and(Table::has_unrecorded_divergence);
+        let is_lasting = is_dropped_again
+            || (!cause.is_refusal() || !self.has_worked)
+                && !table.is_some_and(Table::has_unrecorded_divergence);
         let condition = if is_lasting { " if another table works" } else { "" };
         let retry =
             self.may_wait().then(|| format!(", and trying again in {} s{condition}", stop_pause().as_secs()));
