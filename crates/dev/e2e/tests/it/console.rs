@@ -236,6 +236,8 @@ fn pauses(browser: &Browser, config: &ClientConfig) -> Result<()> {
         anyhow::Ok(records.iter().map(|record| record.offset().0).collect::<Vec<_>>())
     };
     eventually(|| poll(&mut consumer)?.contains(&3).then_some(()).context("the last record is not read"))?;
+    // Without a committed offset, the form would ask where the partition continues.
+    consumer.commit()?;
     for label in ["Groups", "shipping", "Pause", "orders"] {
         browser.click(label)?;
     }

@@ -65,9 +65,11 @@ pub fn wheel() -> Result<()> {
     }
     run("env/bin/python -m ottla topics --help", "Usage: ottla topics")?;
     run("env/bin/python -m ottla --no-such-option || echo code $?", "code 2")?;
-    // That test needs a machine without any binary.
+    // The client's native module needs the version of Python that has installed it. The test that is left out needs a
+    // machine without any binary.
     let tests = format!(
-        "export PYTHONPATH=$({} -c 'import site; print(site.getsitepackages()[0])')
+        "{0} -m venv --clear env; env/bin/pip install --no-index $PACKAGES/*.whl
+         export PYTHONPATH=$({0} -c 'import site; print(site.getsitepackages()[0])')
          cp $WRAPPERS/python/test_ottla.py .; env/bin/python -m pytest -q -k 'not missing_program'",
         python.display()
     );
