@@ -79,7 +79,7 @@ fn file_system(contents: &Contents) -> Result<Tree> {
     add_shells(&mut tree)?;
     contents.add_binary(&mut tree, "usr");
     for library in libraries(&contents.binary.path)? {
-        tree.program(&library[1..], read(Path::new(&library))?);
+        tree.program(&library_path(&library), read(Path::new(&library))?);
     }
     contents.add_scripts(&mut tree, "opt/kafka/bin", "../../../usr/bin/ottla");
     for script in ["kafka_run.sh", "kafka_liveness.sh", "kafka_readiness.sh"] {
@@ -100,6 +100,15 @@ fn file_system(contents: &Contents) -> Result<Tree> {
         tree.directory(directory, 0o775, USER_ID);
     }
     Ok(tree)
+}
+
+/// Returns where the image has a shared library of this machine. Its loader searches only the system's directories.
+fn library_path(library: &str) -> String {
+    let is_found = ["/lib", "/usr/lib"].iter().any(|prefix| library.starts_with(prefix));
+    match library.rsplit_once('/') {
+        Some((_, name)) if !is_found => format!("usr/lib/{name}"),
+        _ => library[1..].to_owned(),
+    }
 }
 
 fn add_shells(tree: &mut Tree) -> Result<()> {
@@ -124,6 +133,12 @@ fn root_certificates() -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn library_outside_the_system_directories_is_moved_into_one() {
+        assert_eq!(library_path("/usr/local/gcc/lib/libgcc_s.so.1"), "usr/lib/libgcc_s.so.1");
+        assert_eq!(library_path("/lib64/ld-linux-x86-64.so.2"), "lib64/ld-linux-x86-64.so.2");
+    }
 
     #[test]
     fn dockerfile_has_the_settings_of_the_image() {
