@@ -2,12 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use ottla_commit_log::{Log, StorageError};
 use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
 use ottla_poll::pause;
 use ottla_server::broker::Broker;
-use ottla_server::broker::log_dirs::Move;
+use ottla_server::broker::log_dirs::{LogReplacer, Move};
+use ottla_server::broker::partition::PartitionHandle;
 use tempfile::TempDir;
 use tokio::runtime::Builder;
 
@@ -88,6 +91,77 @@ pub async fn move_to(node: &TestNode, path: &Path) {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move ends");
+}
+
+/// Lets the first replacement wait at the point after which a move cannot be cancelled.
+struct HeldReplacer {
+    inner: Arc<dyn LogReplacer>,
+    phase: AtomicU8,
+}
+
+impl HeldReplacer {
+    const COPYING: u8 = 0;
+    const HELD: u8 = 1;
+    const RELEASED: u8 = 2;
+    const REPLACED: u8 = 3;
+
+    fn advance(&self, from: u8, to: u8) -> bool {
+        self.phase.compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst).is_ok()
+    }
+
+    fn is_in(&self, phase: u8) -> bool {
+        self.phase.load(Ordering::SeqCst) == phase
+    }
+}
+
+impl LogReplacer for HeldReplacer {
+    fn replace_log(
+        &self,
+        handle: &Arc<PartitionHandle>,
+        mut future: Log,
+        to: usize,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<Option<Log>, StorageError> {
+        if !self.advance(Self::COPYING, Self::HELD) {
+            return self.inner.replace_log(handle, future, to, is_wanted);
+        }
+        ottla_poll::until(|| self.is_in(Self::RELEASED));
+        while let Some(behind) = self.inner.replace_log(handle, future, to, &|| true)? {
+            future = behind;
+        }
+        self.advance(Self::RELEASED, Self::REPLACED);
+        Ok(None)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_moves_back_if_its_own_directory_is_requested_during_the_replacement() {
+    let dirs = TempDir::new().unwrap();
+    let paths = ["a", "b"].map(|name| dirs.path().join(name));
+    let node = TestNode::start(&format!("log.dirs={},{}\n", paths[0].display(), paths[1].display())).await;
+    let topic_id = create_topic(&node, &[1], &[]).await;
+    let mut client = node.client().await;
+    client.send(&produce(topic_id, b"v", -1, 1000), 13).await;
+    let broker = node.running.node.broker().clone();
+    let id_of = |path: &Path| broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == path).unwrap().id;
+    let handle = || broker.partitions.by_id(topic_id, 0).unwrap();
+    let phase = AtomicU8::new(HeldReplacer::COPYING);
+    let replacer = Arc::new(HeldReplacer { inner: broker.reconciler.clone(), phase });
+    broker.log_dir_moves.start(&handle(), id_of(&paths[1]), None, replacer.clone());
+
+    let moved_back = async {
+        while !replacer.is_in(HeldReplacer::HELD) {
+            pause().await;
+        }
+        assert_eq!(request_move(&node, &paths[0]).await, 0);
+        replacer.advance(HeldReplacer::HELD, HeldReplacer::RELEASED);
+        while !replacer.is_in(HeldReplacer::REPLACED) || handle().dir_id != id_of(&paths[0]) {
+            pause().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), moved_back).await.expect("the partition moves back");
+    assert_eq!(latest(&mut client).await, 1);
+    node.running.stop().await;
 }
 
 /// The last step of a move fails. The source keeps serving the partition and the target goes offline. Further moves are

@@ -112,6 +112,8 @@ struct Task {
 enum MoveEnd {
     /// The move was cancelled. The future log is deleted.
     Cancelled,
+    /// As [`Self::Cancelled`], but the partition must end up in this directory, even if the move still completes.
+    Reverted(Uuid),
     /// The broker is stopping. The future log is closed, and the next start resumes the move.
     Stopped,
 }
@@ -171,11 +173,33 @@ impl LogDirMoves {
 
     /// Cancels the partition's move, if there is one.
     pub fn cancel(&self, partition: &TopicPartition) {
+        self.remove(partition, MoveEnd::Cancelled);
+    }
+
+    /// Keeps a partition in the directory of `handle`. If it is too late to cancel its move, it is moved back. Must be
+    /// called inside a runtime.
+    pub fn revert(self: &Arc<Self>, handle: &PartitionHandle, replacer: Arc<dyn LogReplacer>) {
+        self.remove(&handle.name, MoveEnd::Reverted(handle.dir_id));
+        self.move_back(handle, handle.dir_id, replacer);
+    }
+
+    /// Starts a move to `dir` if the partition has left it, unless a later request has started another move.
+    fn move_back(self: &Arc<Self>, former: &PartitionHandle, dir: Uuid, replacer: Arc<dyn LogReplacer>) {
+        let is_moving = self.running.borrow().iter().any(|known| known.partition == former.name);
+        if let Ok(current) = self.partitions.by_id(former.topic_id, former.name.partition)
+            && current.dir_id != dir
+            && !is_moving
+        {
+            self.start(&current, dir, None, replacer);
+        }
+    }
+
+    fn remove(&self, partition: &TopicPartition, how: MoveEnd) {
         let mut ours = Vec::new();
         self.running.send_modify(|running| {
             ours.extend(running.extract_if(.., |known| known.partition == *partition));
         });
-        self.end(&ours, MoveEnd::Cancelled);
+        self.end(&ours, how);
     }
 
     fn end(&self, moves: &[Arc<Move>], how: MoveEnd) {
@@ -263,6 +287,9 @@ impl LogDirMoves {
                 loops::pause_if_inline(BEHIND_PAUSE).await;
             } else {
                 self.running.send_modify(|running| running.retain(|known| !Arc::ptr_eq(known, &task.moving)));
+                if let Some(MoveEnd::Reverted(dir)) = task.moving.end_wanted.get() {
+                    self.move_back(&task.handle, *dir, Arc::clone(replacer));
+                }
             }
         }
     }
@@ -338,7 +365,7 @@ impl LogDirMoves {
         // An earlier move may have replaced the partition's log while this move was being requested.
         let current = self.partitions.table().by_id(task.handle.topic_id, moving.partition.partition).ok();
         let current = current.filter(|handle| handle.dir_id != moving.to && !handle.view().is_offline());
-        let Some(handle) = current.filter(|_| end != Some(&MoveEnd::Cancelled)) else {
+        let Some(handle) = current.filter(|_| end.is_none()) else {
             let path = future.path().to_owned();
             drop(future);
             dir.remove_dir(&path)?;

@@ -93,7 +93,7 @@ fn start(broker: &Arc<Broker>, partition: TopicPartition, to: Uuid) -> Result<()
         running.iter().any(|known| known.partition == handle.name && known.to == to)
     };
     match handle.dir_id == to {
-        true => broker.log_dir_moves.cancel(&handle.name),
+        true => broker.log_dir_moves.revert(&handle, broker.reconciler.clone()),
         false if broker.log_dirs.cordoned().contains(&to) => return Err(ErrorCode::InvalidReplicaAssignment),
         // An offline directory may hold the future replica of an earlier move, which would reappear with it.
         false if broker.log_dirs.any_offline() && !is_moving_there() => {
