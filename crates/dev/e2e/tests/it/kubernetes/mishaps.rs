@@ -57,6 +57,15 @@ pub fn empty_voters_form_no_quorum(kube: &Kubernetes) -> Result<()> {
     lose_volumes(kube, "1 2")?;
     wait_without_a_quorum(kube, &[1, 2])?;
     kube.shell("kubectl delete pod demo-ottla-controller-0")?;
+    for node in 0..3 {
+        let ready = format!("kubectl wait pod/demo-ottla-controller-{node} --for condition=Ready");
+        eventually_within(TIMEOUT, || kube.shell(&ready))?;
+    }
+    // Broker 0 is not eligible if it left the ISR before the others stopped. The election must still choose its log.
+    if let Err(error) = release.ottla("cluster health --wait") {
+        ensure!(format!("{error:#}").contains("`ottla elect unclean --all`"), "{error:#}");
+        release.ottla("elect unclean --all --yes")?;
+    }
     check(&release)?;
 
     lose_volumes(kube, "0 1 2")?;
