@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -73,6 +73,8 @@ pub struct LogDirMoves {
     /// Notified when a move is cancelled or stopped.
     end_requested: Condvar,
     copied: Meter,
+    /// Whether the broker is stopping. A move that starts then is left to the next process.
+    is_stopping: AtomicBool,
 }
 
 /// The moves that no thread is currently running. The first one is run to completion, because a shorter move has fewer
@@ -105,6 +107,8 @@ struct Task {
     awaits_repair: bool,
     /// Whether the future log is from an earlier process. No listing shows that its files are complete.
     is_unproven: bool,
+    /// Whether the future log has replaced the partition's log.
+    has_replaced: bool,
 }
 
 /// Why a move ends before it completes.
@@ -158,6 +162,7 @@ impl LogDirMoves {
             queue: Mutex::default(),
             end_requested: Condvar::new(),
             copied: Meter::default(),
+            is_stopping: AtomicBool::new(false),
         })
     }
 
@@ -167,6 +172,7 @@ impl LogDirMoves {
 
     /// Stops all moves so that the next start can resume them.
     pub async fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
         self.end(&self.running(), MoveEnd::Stopped);
         let _ = self.running.subscribe().wait_for(Vec::is_empty).await;
     }
@@ -231,6 +237,9 @@ impl LogDirMoves {
             end_wanted: OnceLock::new(),
         });
         self.running.send_modify(|running| running.push(Arc::clone(&moving)));
+        if self.is_stopping.load(Ordering::SeqCst) {
+            self.end(std::slice::from_ref(&moving), MoveEnd::Stopped);
+        }
         self.enqueue(
             Task {
                 moving,
@@ -240,6 +249,7 @@ impl LogDirMoves {
                 unsynced: 0,
                 recompactions: handle.view().recompactions(),
                 awaits_repair: false,
+                has_replaced: false,
             },
             replacer,
         );
@@ -287,7 +297,9 @@ impl LogDirMoves {
                 loops::pause_if_inline(BEHIND_PAUSE).await;
             } else {
                 self.running.send_modify(|running| running.retain(|known| !Arc::ptr_eq(known, &task.moving)));
-                if let Some(MoveEnd::Reverted(dir)) = task.moving.end_wanted.get() {
+                if task.has_replaced
+                    && let Some(MoveEnd::Reverted(dir)) = task.moving.end_wanted.get()
+                {
                     self.move_back(&task.handle, *dir, Arc::clone(replacer));
                 }
             }
@@ -409,6 +421,7 @@ impl LogDirMoves {
         // The move may be cancelled while the replacer is busy with a metadata change.
         let is_wanted = || moving.end_wanted.get().is_none();
         let behind = replacer.replace_log(&handle, future, index, &is_wanted)?;
+        task.has_replaced = behind.is_none();
         match behind {
             None => {
                 info!(partition = %handle.name, dir = %dir.path().display(), "log directory move completed")
