@@ -102,7 +102,8 @@ def consume(total, leaves_after):
                 consumer.close()
                 return
             if time.monotonic() > deadline:
-                failures.append(f"consume: {len(seen)} of {total['count']} records after a minute")
+                failures.append(f"consume: {len(seen)} of {total['count']} records after a minute, "
+                                f"at {consumer.position(consumer.assignment())}")
                 return
 
 
