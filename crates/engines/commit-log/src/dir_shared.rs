@@ -153,7 +153,14 @@ impl DirShared {
         partition: &TopicPartition,
         offset: Offset,
     ) -> Result<(), StorageError> {
-        self.lower(LOG_START_CHECKPOINT, &mut self.log_starts.lock(), partition, offset)
+        let mut on_disk = self.log_starts.lock();
+        let log = self.logs.lock().get(partition).cloned();
+        if let Some(log) = log {
+            // A later deletion up to the former start must be stored again.
+            let stored = &mut log.integrity.state.lock().stored_log_start;
+            *stored = offset.min(*stored);
+        }
+        self.lower(LOG_START_CHECKPOINT, &mut on_disk, partition, offset)
     }
 
     fn lower(

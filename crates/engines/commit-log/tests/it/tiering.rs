@@ -282,6 +282,20 @@ fn lowered_log_start_survives_a_crash() {
 }
 
 #[test]
+fn deletion_back_to_the_start_before_a_lowering_survives_a_crash() {
+    let config = tiered(-1, -1);
+    let (disk, _dir, mut log) = filled(&config);
+    let delete = |log: &mut Log| {
+        log.delete_records(Offset(30)).unwrap();
+        log.view().store_log_start().unwrap();
+    };
+    delete(&mut log);
+    log.lower_log_start(Offset(10)).unwrap();
+    delete(&mut log);
+    assert_eq!(restart(&disk, &config).2.log_start_offset(), Offset(30));
+}
+
+#[test]
 fn log_that_restarts_below_its_checkpointed_start_keeps_the_lower_start_after_a_crash() {
     let config = tiered(-1, -1);
     let (disk, dir, mut log) = filled(&config);
