@@ -6,6 +6,7 @@
 
 pub mod compare;
 pub mod configs;
+pub mod coordinators;
 pub mod evidence;
 pub mod failure;
 pub mod ids;

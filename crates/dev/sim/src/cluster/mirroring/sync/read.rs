@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::mirrors::{MirrorState, PartitionSet, STATE};
-use ottla_mirroring::Scope;
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::snapshot::{Destination, Group, LocalTopic, Reading, Source, SourceTopic};
 use ottla_mirroring::status::WRITABLE_PREFIX;
-use ottla_model::ConfigResourceType;
+use ottla_mirroring::{Scope, coordinators};
+use ottla_model::{ConfigResourceType, NodeId};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataResponse};
@@ -168,31 +168,39 @@ fn brokers(metadata: &MetadataResponse) -> Vec<i32> {
 }
 
 /// Returns the leader and the leader epoch of each partition of the offsets topic.
-fn coordinators(metadata: &MetadataResponse) -> BTreeMap<i32, (i32, i32)> {
+fn leaders(metadata: &MetadataResponse) -> BTreeMap<i32, (i32, i32)> {
     let topics = metadata.topics.iter().filter(|topic| topic.name.as_deref() == Some(OFFSETS_TOPIC));
     let partitions = topics.flat_map(|topic| &topic.partitions);
     partitions.map(|it| (it.partition_index, (it.leader_id, it.leader_epoch))).collect()
 }
 
 /// Returns the groups without their offsets, and whether the list is complete. That needs a response of every broker,
-/// and the same live coordinators before and after.
+/// and the same live coordinators before and after, also in their own metadata.
 async fn list_groups(peer: &mut Peer, before: &MetadataResponse) -> (Groups, bool) {
-    let (brokers, request, mut calls) = (brokers(before), [ListGroupsRequest::default()], Vec::new());
+    let (brokers, mut calls) = (brokers(before), Vec::new());
     for (lane, broker) in peer.lanes(brokers.len()).iter_mut().zip(brokers) {
-        calls.push(lane.client.ask_all(broker, CLIENT_PORT, &request, None));
+        calls.push(async move {
+            let (view, list) = ([coordinators::request()], [ListGroupsRequest::default()]);
+            let first = lane.client.ask_all(broker, CLIENT_PORT, &view, None).await.pop()?;
+            let response = lane.client.ask_all(broker, CLIENT_PORT, &list, None).await.pop();
+            let response = response.filter(|response| response.error_code == 0)?;
+            let last = lane.client.ask_all(broker, CLIENT_PORT, &view, None).await.pop()?;
+            Some((response.groups, coordinators::held(NodeId(broker), &first, &last)))
+        });
     }
-    let (mut groups, mut is_complete) = (Groups::new(), true);
-    for mut responses in join_all(calls).await {
-        let response = responses.pop().filter(|response| response.error_code == 0);
+    let (mut groups, mut held, mut is_complete) = (Groups::new(), BTreeSet::new(), true);
+    for response in join_all(calls).await {
         is_complete &= response.is_some();
-        for it in response.into_iter().flat_map(|response| response.groups) {
+        let (listed, partitions) = response.unwrap_or_default();
+        held.extend(partitions);
+        for it in listed {
             let has_members = !["Empty", "Dead"].contains(&it.group_state.as_str());
             groups.insert(it.group_id.to_string(), Group { exists: true, has_members, ..Group::default() });
         }
     }
-    let before = coordinators(before);
-    is_complete &= before.values().all(|(leader, _)| *leader > 0);
-    (groups, is_complete && metadata(peer).await.is_some_and(|after| coordinators(&after) == before))
+    let before = leaders(before);
+    is_complete &= before.iter().all(|(index, (leader, _))| *leader > 0 && held.contains(index));
+    (groups, is_complete && metadata(peer).await.is_some_and(|after| leaders(&after) == before))
 }
 
 /// Reads the offsets of all groups at once. Those of a group are `None` if they cannot be read in time.
