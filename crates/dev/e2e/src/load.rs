@@ -127,9 +127,19 @@ impl Load {
 
     /// Waits until this many more records than now are acknowledged.
     pub fn await_progress(&mut self, records: usize) -> Result<()> {
-        let goal = self.acknowledged()? + records;
+        self.await_acknowledged(self.acknowledged("sent ")? + records, "sent ")
+    }
+
+    /// Waits until each partition has acknowledged a record. Before that, a change of the leader can lose the first
+    /// batch, which librdkafka still reports as delivered. See "Data loss" in `docs/durability.md`.
+    pub fn await_first_batches(&mut self) -> Result<()> {
+        (0..3).try_for_each(|partition| self.await_acknowledged(1, &format!("sent {partition} ")))
+    }
+
+    /// Waits until `goal` lines of the ledger start with `prefix`.
+    fn await_acknowledged(&mut self, goal: usize, prefix: &str) -> Result<()> {
         let deadline = Instant::now() + Duration::from_secs(60);
-        while self.acknowledged()? < goal {
+        while self.acknowledged(prefix)? < goal {
             if let Some(status) = self.child.try_wait()? {
                 bail!(
                     "the load ended with {status}: {}",
@@ -139,7 +149,7 @@ impl Load {
             ensure!(
                 Instant::now() < deadline,
                 "the load makes no progress: {} of {goal}; its output: {:?}",
-                self.acknowledged()?,
+                self.acknowledged(prefix)?,
                 fs::read_to_string(&self.errors).unwrap_or_default()
             );
             // Another process sends no notification (tidy: thread::sleep).
@@ -156,8 +166,8 @@ impl Load {
         Ok(done)
     }
 
-    fn acknowledged(&self) -> Result<usize> {
-        Ok(self.facts()?.iter().filter(|line| line.starts_with("sent ")).count())
+    fn acknowledged(&self, prefix: &str) -> Result<usize> {
+        Ok(self.facts()?.iter().filter(|line| line.starts_with(prefix)).count())
     }
 
     fn facts(&self) -> Result<Vec<String>> {

@@ -102,7 +102,9 @@ def consume(total, leaves_after):
                 consumer.close()
                 return
             if time.monotonic() > deadline:
+                missing = sorted(set(range(total["count"])) - seen)
                 failures.append(f"consume: {len(seen)} of {total['count']} records after a minute, "
+                                f"without those from {missing[:1]} to {missing[-1:]}, "
                                 f"at {consumer.position(consumer.assignment())}")
                 return
 

@@ -163,6 +163,7 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
     // Nothing is ever written here: its replicas have to come back in sync all the same.
     cluster.create_topic("idle", 6, 3)?;
     let mut load = cluster.load(TOPIC)?;
+    load.await_first_batches()?;
     load.await_progress(500)?;
     cluster.await_in_sync()?;
     let (begun, mut deck, mut history) = (Instant::now(), Vec::new(), String::new());
@@ -193,7 +194,8 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
             outcome.with_context(|| format!("fault {round}, {fault:?}, E2E_SEED={seed}, after: {history}"));
         cluster.explained(outcome)?;
     }
-    let audit = load.finish().with_context(|| format!("E2E_SEED={seed}, after: {history}"))?;
+    let audit = load.finish().with_context(|| format!("E2E_SEED={seed}, after: {history}"));
+    let audit = cluster.explained(audit)?;
     let all_ottla =
         cluster.others(0).iter().all(|id| cluster.node(*id).implementation() == Implementation::Ottla);
     ensure!(audit.strange == 0 || !all_ottla, "{} unknown server errors", audit.strange);
