@@ -18,7 +18,11 @@ pub async fn handle(
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
     let new_request = || Request::ListGroups(request.clone());
-    match broker.groups.request_all(&groups::client_context(context), new_request).await {
+    match broker
+        .groups
+        .request_all(broker.context.node_id, &groups::client_context(context), new_request)
+        .await
+    {
         Err(error) => ListGroupsResponse { error_code: error.code(), ..Default::default() },
         Ok(responses) => {
             let mut response = ListGroupsResponse::default();

@@ -50,8 +50,11 @@ pub async fn list(
         older_than_ms: Some(request.duration_filter).filter(|duration| *duration >= 0),
     });
     let new_request = || Request { transactional_id: Str::EMPTY, operation: Operation::List(filter.clone()) };
-    let responses =
-        broker.transactions.coordinators.request_all(&ClientContext::default(), new_request).await?;
+    let responses = broker
+        .transactions
+        .coordinators
+        .request_all(broker.context.node_id, &ClientContext::default(), new_request)
+        .await?;
     let mut transaction_states = Vec::new();
     for response in responses {
         if let Reply::Listed(mut listed) = response? {

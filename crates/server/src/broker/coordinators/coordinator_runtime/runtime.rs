@@ -1,11 +1,11 @@
 //! Routes requests to the coordinators of one internal topic, and follows the leadership of its partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use ottla_coordinator::{ClientContext, ImageUpdate, StateMachine, partition_for};
-use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId};
 use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
@@ -20,6 +20,8 @@ pub struct CoordinatorRuntime<M: StateMachine> {
     shared: Arc<Shared<M>>,
     hosts: RwLock<BTreeMap<i32, Arc<Host<M>>>>,
     stopped: AtomicBool,
+    /// The offset of the last image whose roles `hosts` has. Clients see an image before that.
+    applied_offset: AtomicI64,
 }
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
@@ -32,7 +34,12 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         brokers: Option<Box<dyn OutboundSender>>,
     ) -> Self {
         let shared = Shared::new(config, machine, image, brokers);
-        Self { shared, hosts: RwLock::default(), stopped: AtomicBool::new(false) }
+        Self {
+            shared,
+            hosts: RwLock::default(),
+            stopped: AtomicBool::new(false),
+            applied_offset: AtomicI64::new(-1),
+        }
     }
 
     /// Returns the configs of the state machines.
@@ -71,22 +78,39 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 
     /// Passes a request to every coordinator on this broker, for APIs that name no key.
     ///
-    /// Errors: COORDINATOR_LOAD_IN_PROGRESS if any coordinator is still loading.
+    /// Errors: COORDINATOR_LOAD_IN_PROGRESS if any coordinator is still loading. Also while the metadata names this
+    /// broker, `node_id`, as a coordinator that is about to load or to move, because the responses would look complete.
     pub async fn request_all(
         &self,
+        node_id: NodeId,
         context: &ClientContext,
         request: impl Fn() -> M::Request,
     ) -> Result<Vec<M::Response>, ErrorCode> {
-        let hosts = self.all_hosts();
+        let image = self.shared.image.load_full();
+        let is_applied = self.applied_offset.load(Ordering::Acquire) >= image.provenance.offset.0;
+        let mut missing = BTreeSet::new();
+        if let Some(topic) = image.topics.by_name(self.shared.config.topic) {
+            missing.extend(
+                topic.partitions.iter().filter(|(_, it)| it.leader == node_id).map(|(index, _)| *index),
+            );
+        }
+        let hosts = self.hosts.read().clone();
         let mut responses = Vec::with_capacity(hosts.len());
-        for host in hosts {
+        for (index, host) in hosts {
             match response_to(host.submit(context.clone(), request())).await {
-                Ok(response) => responses.push(response),
+                Ok(response) => {
+                    responses.push(response);
+                    missing.remove(&index);
+                }
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(responses)
+        // A coordinator that has failed for good must not make the others unlistable.
+        match missing.is_empty() || (is_applied && !self.is_stopped()) {
+            true => Ok(responses),
+            false => Err(ErrorCode::CoordinatorLoadInProgress),
+        }
     }
 
     /// Reads each loaded coordinator in turn, under its lock. Yields its partition and the result of `read`.
@@ -141,6 +165,7 @@ impl<M: StateMachine> LeadershipListener for CoordinatorRuntime<M> {
         for host in self.all_hosts() {
             host.on_image(update);
         }
+        self.applied_offset.store(update.image.provenance.offset.0, Ordering::Release);
     }
 }
 

@@ -11,7 +11,7 @@ use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator, Request, Res
 use ottla_coordinator::{
     Actions, ClientContext, DecodeRecordError, Event, ImageUpdate, Replayed, StateMachine, TransactionResult,
 };
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{MetadataDelta, MetadataImage, Provenance};
 use ottla_model::{
     ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Now, Offset, PartitionEpoch, ProducerId,
     TopicPartition, Uuid,
@@ -21,9 +21,11 @@ use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, TopicRecord};
 use ottla_record::Compression;
 use ottla_record::validate::ProduceRules;
 use ottla_replication::Registration;
+use ottla_server::broker::context::SharedImage;
 use ottla_server::broker::coordinators::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
 use ottla_server::broker::leadership::{LeadershipListener, ReplicaRole};
 use ottla_server::broker::partition::{DirSync, Partition, PartitionHandle, Shard};
@@ -38,7 +40,11 @@ const OTHER: NodeId = NodeId(2);
 /// A write timeout for tests in which no write should time out.
 const LONG_TIMEOUT_MS: i64 = 600_000;
 
-fn runtime<M: StateMachine>(machine: M::Config, write_timeout_ms: i64) -> CoordinatorRuntime<M> {
+fn runtime<M: StateMachine>(
+    machine: M::Config,
+    write_timeout_ms: i64,
+    image: SharedImage,
+) -> CoordinatorRuntime<M> {
     let config = RuntimeConfig {
         topic: "__consumer_offsets",
         partitions: 1,
@@ -46,12 +52,13 @@ fn runtime<M: StateMachine>(machine: M::Config, write_timeout_ms: i64) -> Coordi
         load_buffer_bytes: 1 << 20,
         commit_timeout: Duration::from_millis(write_timeout_ms as u64),
     };
-    CoordinatorRuntime::new(config, machine, Arc::default(), None)
+    CoordinatorRuntime::new(config, machine, image, None)
 }
 
 struct Host {
     groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
     partition: Arc<PartitionHandle>,
+    image: SharedImage,
 }
 
 impl Host {
@@ -71,7 +78,38 @@ impl Host {
             Arc::clone(&state.partition(slot).unwrap().handle)
         });
         let machine = CoordinatorConfig { write_timeout_ms, ..Default::default() };
-        Self { groups: Arc::new(runtime(machine, write_timeout_ms)), partition: partition.await }
+        let image = SharedImage::default();
+        let groups = Arc::new(runtime(machine, write_timeout_ms, Arc::clone(&image)));
+        Self { groups, partition: partition.await, image }
+    }
+
+    /// Shows clients an image in which `leader` leads the partition, without telling the coordinators.
+    fn publish(&self, leader: NodeId, offset: i64) -> Arc<MetadataImage> {
+        let (topic_id, replicas, leader) = (Uuid::from_u128(77), vec![SELF.0, OTHER.0], leader.0);
+        let directories = vec![Uuid::from_u128(1001), Uuid::from_u128(1002)];
+        let records: [MetadataRecord; 2] = [
+            TopicRecord { name: Str::from("__consumer_offsets"), topic_id }.into(),
+            PartitionRecord {
+                partition_id: 0,
+                topic_id,
+                replicas,
+                isr: vec![leader],
+                leader,
+                directories,
+                ..Default::default()
+            }
+            .into(),
+        ];
+        let mut delta = MetadataDelta::new(&MetadataImage::default());
+        records.iter().for_each(|record| delta.replay(record).unwrap());
+        self.image.store(Arc::new(delta.apply(Provenance { offset: Offset(offset), ..Provenance::NONE })));
+        self.image.load_full()
+    }
+
+    /// Returns the number of coordinators that respond to ListGroups.
+    async fn listing_count(&self) -> Result<usize, ErrorCode> {
+        let request = || Request::ListGroups(Default::default());
+        Ok(self.groups.request_all(SELF, &ClientContext::default(), request).await?.len())
     }
 
     /// Applies a registration with `leader` to the partition in its shard.
@@ -126,7 +164,7 @@ impl Host {
     /// Returns the ids of all groups.
     async fn list(&self) -> Result<Vec<Str>, ErrorCode> {
         let request = || Request::ListGroups(Default::default());
-        let mut responses = self.groups.request_all(&ClientContext::default(), request).await?;
+        let mut responses = self.groups.request_all(SELF, &ClientContext::default(), request).await?;
         match responses.remove(0) {
             Response::ListGroups(groups) => Ok(groups.into_iter().map(|group| group.group_id).collect()),
             other => panic!("{other:?}"),
@@ -185,6 +223,33 @@ async fn coordinator_does_not_expose_uncommitted_state() {
     host.apply(OTHER, 4, 4, &[SELF, OTHER]).await;
     host.groups.clone().on_role(&host.partition, ReplicaRole::Follower(OTHER, LeaderEpoch(4)));
     assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
+}
+
+#[tokio::test]
+async fn list_waits_while_the_metadata_names_a_coordinator_that_is_about_to_load_or_to_move() {
+    let host = Host::new(LONG_TIMEOUT_MS).await;
+    let image = &host.publish(SELF, 10);
+    assert_eq!(host.listing_count().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    host.apply(SELF, 0, 0, &[SELF]).await;
+    host.groups.lead(&host.partition, LeaderEpoch(0));
+    host.groups.on_image(&ImageUpdate { image, changes: &Default::default(), deleted_topics: &[] });
+    assert_eq!(when_loaded(async || host.listing_count().await).await, 1);
+    host.publish(SELF, 11);
+    assert_eq!(host.listing_count().await, Ok(1), "another change does not matter");
+
+    host.groups.stop();
+    assert_eq!(host.listing_count().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    host.publish(OTHER, 12);
+    assert_eq!(host.listing_count().await, Ok(0));
+}
+
+#[tokio::test]
+async fn list_does_not_wait_for_a_coordinator_that_cannot_load() {
+    let host = Host::new(LONG_TIMEOUT_MS).await;
+    let image = &host.publish(SELF, 10);
+    host.groups.clone().on_role(&host.partition, ReplicaRole::Unavailable);
+    host.groups.on_image(&ImageUpdate { image, changes: &Default::default(), deleted_topics: &[] });
+    assert_eq!(host.listing_count().await, Ok(0));
 }
 
 /// This happens when a single image both moves the coordinator to this broker and deletes the topic.
@@ -308,7 +373,7 @@ impl StateMachine for Closures {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn other_tasks_run_during_a_long_step_and_while_a_request_waits_for_it() {
     let partition = Host::new(LONG_TIMEOUT_MS).await.partition;
-    let coordinators = Arc::new(runtime::<Closures>((), LONG_TIMEOUT_MS));
+    let coordinators = Arc::new(runtime::<Closures>((), LONG_TIMEOUT_MS, Arc::default()));
     coordinators.lead(&partition, LeaderEpoch(0));
     let (same, (sender, received)) = (Arc::clone(&coordinators), mpsc::channel());
     // The step ends when a third task has run on the only worker, after a second one has sent a request.
