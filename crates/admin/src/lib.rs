@@ -11,6 +11,7 @@ pub mod balancer;
 pub mod cautions;
 pub mod certificates;
 pub mod configs;
+pub mod coordinator_roles;
 pub mod decode;
 pub mod delivery;
 pub mod envelope;

@@ -86,12 +86,17 @@ pub enum Coordinated {
 }
 
 impl Coordinated {
+    /// Returns the topic whose leaders are the coordinators.
+    pub const fn topic(self) -> &'static str {
+        match self {
+            Self::Groups => "__consumer_offsets",
+            Self::Transactions => "__transaction_state",
+        }
+    }
+
     /// Returns why the list may be incomplete, if the metadata shows a coordinator without a leader.
     pub fn omission(self, metadata: &Metadata) -> Option<String> {
-        let (topic, entries) = match self {
-            Self::Groups => ("__consumer_offsets", "groups"),
-            Self::Transactions => ("__transaction_state", "transactions"),
-        };
+        let (topic, entries) = (self.topic(), if self == Self::Groups { "groups" } else { "transactions" });
         let partitions = &metadata.topic(topic)?.partitions;
         let (offline, all) = (partitions.iter().filter(|it| it.leader.is_none()).count(), partitions.len());
         (offline > 0).then(|| {

@@ -11,7 +11,9 @@ use ottla_client::admin::{
 };
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicPartition};
 
+use crate::coordinator_roles::Roles;
 use crate::pattern::{self, Glob};
+use crate::reach::Coordinated;
 use crate::{Error, Result, mirror_topics, selection};
 
 /// The state of a transaction that is neither committed nor aborted yet.
@@ -28,7 +30,7 @@ pub const STATES: [&str; 7] = [
     "CompleteAbort",
 ];
 
-const STATE_TOPIC: &str = "__transaction_state";
+const STATE_TOPIC: &str = Coordinated::Transactions.topic();
 
 /// The most producer ids in one ListTransactions request.
 const FILTER_IDS_MAX: usize = 500;
@@ -143,12 +145,15 @@ pub async fn hanging(admin: &Admin, mut candidates: Vec<Open>, broker: Option<No
     let mirrored = mirror_topics::read_only_topics(admin, &Vec::from_iter(topics)).await?;
     candidates.retain(|open| !mirrored.contains_key(&*open.partition.topic));
     let before = coordinator_epochs(admin).await?;
+    let roles = Roles::ask(admin, Coordinated::Transactions, &admin.client().metadata()).await;
     let producers: BTreeSet<_> = candidates.iter().map(|open| open.producer.id).collect();
     let coordinated = coordinated(admin, &Vec::from_iter(producers)).await?;
     candidates.retain(|open| !coordinated.contains(&(open.producer.id, open.partition.clone())));
     let after = coordinator_epochs(admin).await?;
     if let Some(moved) = after.keys().find(|partition| before.get(*partition) != after.get(*partition)) {
         return Err(Error::NoCoordinator(moved.clone()));
+    } else if let Some(unconfirmed) = roles.unconfirmed(admin).await {
+        return Err(Error::NoCoordinator(unconfirmed));
     }
     let partitions: BTreeSet<_> = candidates.iter().map(|open| open.partition.clone()).collect();
     let suspects: BTreeSet<_> = candidates.iter().map(Open::key).collect();

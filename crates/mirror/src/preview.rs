@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_admin::coordinator_roles::Roles;
 use ottla_admin::mirror_topics::{describe_topic_configs, everything};
 use ottla_admin::reach::Coordinated;
 use ottla_admin::{Result, selection};
@@ -169,7 +170,14 @@ impl Preview {
         } else if ends.is_empty() {
             return Ok(());
         }
-        for (id, group) in admin.list_groups().await?.iter().map(entry) {
+        let roles = Roles::ask(admin, Coordinated::Groups, &*admin.metadata().await?).await;
+        let listed = admin.list_groups().await?;
+        if let Some(partition) = roles.unconfirmed(admin).await {
+            return rejected(format!(
+                "{partition} has no stable leader, so groups may be missing; try again"
+            ));
+        }
+        for (id, group) in listed.iter().map(entry) {
             if group.has_members {
                 let offsets = match read_offsets(admin, &id, group.is_share).await {
                     // The sync loop keeps the correction pending until the members have left.

@@ -6,26 +6,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join, try_join_all};
+use futures_util::future::{join_all, try_join};
+use ottla_admin::coordinator_roles::Roles;
 use ottla_admin::reach::Coordinated;
 use ottla_client::admin::{ConfigResourceType, GroupListing, Resource};
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Error, Target};
-use ottla_mirroring::coordinators::{self, OFFSETS_TOPIC};
+use ottla_mirroring::coordinators;
 use ottla_mirroring::patterns::Selection;
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::snapshot::{Group, Reading, Source};
 use ottla_mirroring::status::Finding;
-use ottla_model::{ErrorCode, NodeId};
+use ottla_model::ErrorCode;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::list_groups::ListGroupsRequest;
-use ottla_protocol::api::metadata::MetadataResponse;
 use parking_lot::Mutex;
 
 use super::check::undescribable;
 use super::steps::{Findings, REQUEST_TIMEOUT, run_all};
 use crate::groups::{entry, read_offsets, read_progress};
 
+const OFFSETS_TOPIC: &str = Coordinated::Groups.topic();
 /// How long a group is read that the source has not listed, because its coordinator may be down.
 const UNLISTED_TIMEOUT: Duration = Duration::from_secs(3);
 /// The default number of partitions of that topic.
@@ -36,15 +37,15 @@ const FIND_COORDINATOR_VERSION_MAX: i16 = 3;
 /// Groups without their offsets, by id.
 pub type Listed = BTreeMap<String, Group>;
 
-/// Returns why a list that was made between these two versions of the metadata may lack groups. `held` has the
-/// partitions that their leaders have [held](coordinators::held) meanwhile.
-fn omission(before: &Metadata, after: &Metadata, held: &BTreeSet<i32>) -> Option<String> {
+/// Returns why a list that was made between these two versions of the metadata may lack groups. `is_held` says
+/// whether the coordinators themselves have [confirmed their roles](coordinators).
+fn omission(before: &Metadata, after: &Metadata, is_held: bool) -> Option<String> {
     let leaders = |metadata: &Metadata| {
         let partitions = metadata.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
         partitions.map(|it| (it.leader, it.leader_epoch)).collect::<Vec<_>>()
     };
     let (known, now) = (leaders(before), leaders(after));
-    let has_moved = !known.is_empty() && (known != now || held.len() < known.len());
+    let has_moved = !known.is_empty() && (known != now || !is_held);
     Coordinated::Groups.omission(after).or_else(|| has_moved.then(|| "a coordinator has moved".to_owned()))
 }
 
@@ -53,10 +54,10 @@ pub async fn list_local(admin: &Admin, timeout: Duration, findings: &Findings) -
     let (client, before) = (admin.client(), admin.client().metadata());
     let list = |id| {
         client.within(timeout, "listing groups", async move {
-            let first = client.call(Target::Node(id), coordinators::request()).await?;
+            let first = client.call(Target::Node(id), coordinators::request(OFFSETS_TOPIC)).await?;
             let response = client.call(Target::Node(id), ListGroupsRequest::default()).await?;
             Error::check(response.error_code, None::<&str>)?;
-            let last = client.call(Target::Node(id), coordinators::request()).await?;
+            let last = client.call(Target::Node(id), coordinators::request(OFFSETS_TOPIC)).await?;
             Ok((response.groups, coordinators::held(id, &first, &last)))
         })
     };
@@ -78,9 +79,10 @@ pub async fn list_local(admin: &Admin, timeout: Duration, findings: &Findings) -
             Err(error) => gap = Some(error.to_string()),
         }
     }
+    let is_held = before.topic(OFFSETS_TOPIC).is_none_or(|topic| held.len() >= topic.partitions.len());
     let after = client.updated_metadata_within(timeout).await;
     let gap = gap
-        .or_else(|| after.map_or_else(|error| Some(error.to_string()), |it| omission(&before, &it, &held)));
+        .or_else(|| after.map_or_else(|error| Some(error.to_string()), |it| omission(&before, &it, is_held)));
     gap.iter().for_each(|cause| findings.failed("list all of this cluster's groups", cause));
     (listed, gap.is_none())
 }
@@ -212,37 +214,28 @@ impl SourceGroups<'_> {
     /// Lists the groups, and returns why the list may be incomplete.
     async fn list(&self) -> (Listed, Option<String>) {
         let before = self.admin.client().metadata();
-        let partitions = before.topic(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
-        let leaders = BTreeSet::from_iter(partitions.iter().filter_map(|it| it.leader));
-        let first = own_metadata(self.admin, &leaders).await;
+        // Named groups are read whether they are listed or not.
+        let roles = match self.selection.named_groups() {
+            Some(_) => None,
+            None => Some(Roles::ask(self.admin, Coordinated::Groups, &before).await),
+        };
         let listed = match self.admin.list_groups().await {
             Ok(listed) => listed.iter().map(entry).collect(),
             Err(error) => return (Listed::new(), Some(error.to_string())),
         };
         let gap = async {
-            let (first, last) = (first?, own_metadata(self.admin, &leaders).await?);
-            let mut held = BTreeSet::new();
-            for ((id, first), last) in leaders.iter().zip(&first).zip(&last) {
-                held.extend(coordinators::held(*id, first, last));
-            }
+            let is_held = match &roles {
+                Some(roles) => roles.unconfirmed(self.admin).await.is_none(),
+                None => true,
+            };
             let after = self.admin.metadata().await?;
             match after.topic(OFFSETS_TOPIC) {
                 None if self.is_verifying => unavailable_coordinator(self.admin).await,
-                _ => Ok(omission(&before, &after, &held)),
+                _ => Ok(omission(&before, &after, is_held)),
             }
         };
         (listed, gap.await.unwrap_or_else(|error: Error| Some(error.to_string())))
     }
-}
-
-/// Asks each broker which coordinators it believes it has.
-async fn own_metadata(admin: &Admin, brokers: &BTreeSet<NodeId>) -> Result<Vec<MetadataResponse>, Error> {
-    let (client, mut calls) = (admin.client(), Vec::new());
-    for &id in brokers {
-        let attempt = move |_| client.call(Target::Node(id), coordinators::request());
-        calls.push(client.retry(REQUEST_TIMEOUT, "fetching metadata", attempt));
-    }
-    try_join_all(calls).await
 }
 
 fn is_denial(error: &Error) -> bool {

@@ -1,4 +1,4 @@
-//! Which coordinators a broker's list of groups covers.
+//! Which coordinators a broker's list of groups or transactions covers.
 //!
 //! A broker lists the groups of the partitions that it believes it leads. During a move, the old leader can have
 //! resigned before the new one knows of its election, and the metadata of a third broker can show neither. Each broker
@@ -9,12 +9,9 @@ use std::collections::BTreeSet;
 use ottla_model::{NodeId, Uuid};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 
-/// The topic whose leaders coordinate the groups.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// Returns the request whose responses [`held`] compares.
-pub fn request() -> MetadataRequest {
-    let topic = MetadataRequestTopic { name: Some(OFFSETS_TOPIC.into()), topic_id: Uuid::ZERO };
+/// Returns the request whose responses [`held`] compares. The leaders of `topic` are the coordinators.
+pub fn request(topic: &'static str) -> MetadataRequest {
+    let topic = MetadataRequestTopic { name: Some(topic.into()), topic_id: Uuid::ZERO };
     MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() }
 }
 

@@ -180,7 +180,7 @@ async fn list_groups(peer: &mut Peer, before: &MetadataResponse) -> (Groups, boo
     let (brokers, mut calls) = (brokers(before), Vec::new());
     for (lane, broker) in peer.lanes(brokers.len()).iter_mut().zip(brokers) {
         calls.push(async move {
-            let (view, list) = ([coordinators::request()], [ListGroupsRequest::default()]);
+            let (view, list) = ([coordinators::request(OFFSETS_TOPIC)], [ListGroupsRequest::default()]);
             let first = lane.client.ask_all(broker, CLIENT_PORT, &view, None).await.pop()?;
             let response = lane.client.ask_all(broker, CLIENT_PORT, &list, None).await.pop();
             let response = response.filter(|response| response.error_code == 0)?;
