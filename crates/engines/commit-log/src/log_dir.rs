@@ -473,7 +473,11 @@ impl LogDir {
         self.shared.move_kept_files(log.path(), &path);
         log.moved_to(path);
         self.register(log);
-        self.shared.record_new_log(log.partition())
+        self.shared.record_new_log(log.partition())?;
+        if let Some(file) = self.shared.confirm_new_log(log.partition()) {
+            let _ = file.sync();
+        }
+        Ok(())
     }
 
     /// Opens (or creates) `__cluster_metadata-0`: every batch is checked, as Kafka does.

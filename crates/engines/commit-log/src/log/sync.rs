@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ottla_model::{Monotonic, Offset};
+use ottla_model::{Monotonic, Offset, TopicPartition};
 
 use super::Log;
 use super::epochs_file::PendingEpochs;
 use super::roll_marker::RollMarker;
-use crate::disk::{Disk, OpenMode};
+use crate::dir_shared::DirShared;
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::{FileCache, FileHandle};
 use crate::names;
@@ -98,6 +99,8 @@ pub struct SyncJob {
     dirs: Vec<PathBuf>,
     /// Up to which change of names in the log's directory, and of its own, the directories are synced.
     names: [Option<u64>; 2],
+    /// Set if this job makes a new log's directory durable.
+    new_log: Option<(Arc<DirShared>, TopicPartition)>,
     visited_at: Monotonic,
 }
 
@@ -130,6 +133,9 @@ impl SyncJob {
             self.sync_dirs()
         };
         let result = steps();
+        if let Some(file) = result.as_ref().ok().and_then(|()| self.confirm_new_log()) {
+            let _ = file.sync();
+        }
         self.outcome(result)
     }
 
@@ -155,6 +161,7 @@ impl SyncJob {
         for (job, result) in jobs.iter().zip(&mut results) {
             if result.is_ok() {
                 *result = job.secure_names().and_then(|()| job.install());
+                job.confirm_new_log();
             }
         }
         let names = disk.sync_all(dir).map_err(|error| error.to_string());
@@ -301,6 +308,11 @@ impl SyncJob {
         Ok(())
     }
 
+    /// Leaves a trace of a new log, by which a start can tell that it is lost. Returns the file that has the trace.
+    fn confirm_new_log(&self) -> Option<Arc<dyn DiskFile>> {
+        self.new_log.as_ref().and_then(|(dir, partition)| dir.confirm_new_log(partition))
+    }
+
     fn sync_dirs(&self) -> Result<(), StorageError> {
         self.dirs.iter().try_for_each(|dir| self.files.disk().sync_dir(dir).during("sync", || dir.clone()))
     }
@@ -376,6 +388,7 @@ impl Log {
             snapshots_hidden: Vec::new(),
             roll_markers: markers.map(|marker| (marker, marker.path(&self.path))).collect(),
             dirs: Vec::new(),
+            new_log: (!self.own_name.are_synced()).then(|| (Arc::clone(&self.dir), self.partition().clone())),
             names: [self.names.take(), self.own_name.take()],
             visited_at: self.visits.last,
         };

@@ -439,6 +439,21 @@ fn log_that_the_listing_lacks_yet_leaves_a_trace_until_it_is_listed() {
 }
 
 #[test]
+fn new_log_that_has_been_synced_leaves_a_trace_after_a_power_failure() {
+    let (disk, dir, _log) = running(&settings());
+    let names = ["synced", "unsynced"].map(|topic| ottla_model::TopicPartition::new(topic, 0));
+    let create = |name| dir.create_log(name, ottla_model::Uuid([7; 16]), settings(), NOW).unwrap();
+    let (mut synced, _unsynced) = (create(&names[0]), create(&names[1]));
+    append(&mut synced, batch(1, 3, NOW.0));
+    let outcome = synced.sync_job(ottla_commit_log::SyncKind::Commit).unwrap().run();
+    synced.complete_sync(outcome).unwrap();
+    let dir = open_dir(disk.crash(CrashImage::LoseUnsynced), DIR);
+    dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim: false });
+    let unlisted = dir.traces().unwrap().unlisted;
+    assert_eq!(names.map(|name| unlisted.contains(&name)), [true, false]);
+}
+
+#[test]
 fn kept_file_of_a_future_log_is_still_listed_after_its_promotion() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut future = dir.create_future_log(&tp(), ottla_model::Uuid::ONE, settings(), NOW).unwrap();
