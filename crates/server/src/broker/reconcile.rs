@@ -59,6 +59,8 @@ pub struct Reconciler {
     pub may_have_lost_records: bool,
     /// When the broker's previous process has registered, if that is known.
     pub previous_start: Option<Millis>,
+    /// The log directories of the previous process's registration.
+    pub previous_dirs: Vec<Uuid>,
 }
 
 /// A summary of loading the log directories.
@@ -104,6 +106,7 @@ impl Reconciler {
             postponed: BTreeMap::new(),
             may_have_lost_records: false,
             previous_start: None,
+            previous_dirs: Vec::new(),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +34,17 @@ impl RequestHook for SlowAssignments {
     fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
         (request.api_key == ApiKey::AssignReplicasToDirs)
             .then_some(Intervention::Delay(Duration::from_millis(200)))
+    }
+}
+
+/// Keeps AssignReplicasToDirs from the controller while it is set.
+#[derive(Debug)]
+struct LostAssignments(AtomicBool);
+
+impl RequestHook for LostAssignments {
+    fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
+        (request.api_key == ApiKey::AssignReplicasToDirs && self.0.load(Ordering::Relaxed))
+            .then_some(Intervention::Close)
     }
 }
 
@@ -99,4 +111,26 @@ async fn broker_leads_partitions_that_were_moved_out_of_a_removed_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn broker_leads_partitions_whose_disk_was_replaced() {
     restart_after(|home| fs::remove_dir_all(home.join("b")).unwrap(), &["b"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_is_lost_with_a_directory_that_the_controller_never_learned_of() {
+    let hook = Arc::new(LostAssignments(AtomicBool::new(true)));
+    let environment = Environment { hook: Some(hook.clone()), ..Environment::default() };
+    let roles = "process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0\n";
+    let controller = TestNode::start_in(environment, roles).await;
+    let home = TempDir::new().unwrap();
+    let broker = start_broker(&controller, home.path(), &["b"]).await;
+    let created = controller.client_of("CONTROLLER").await.send(&create("t", 2), 7).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    ottla_poll::until_async(async || broker.node.broker().partitions.by_name("t", 1).is_ok()).await;
+    broker.stop().await;
+    assert!(home.path().join("b/t-1").exists());
+
+    hook.0.store(false, Ordering::Relaxed);
+    let broker = start_broker(&controller, home.path(), &[]).await;
+    let is_lost = |index| broker.node.broker().partitions.by_name("t", index).unwrap().view().needs_repair();
+    assert_eq!([0, 1].map(is_lost), [false, true]);
+    broker.stop().await;
+    controller.running.stop().await;
 }

@@ -98,6 +98,9 @@ impl BrokerRole {
             Arc::clone(&broker.session),
         );
         let previous = lifecycle.previous_incarnation().await?;
+        let previous_dirs =
+            metadata.peek().cluster.broker(registration.node_id).map(|it| it.directories.clone());
+        broker.reconciler.lock().previous_dirs = previous_dirs.unwrap_or_default();
         registration.incarnation = claims::incarnation(&broker.log_dirs, registration.incarnation, previous);
         registration.previous_epoch =
             loops::run_long_here(|| claims::begin_run(&broker.log_dirs, registration.incarnation, previous));

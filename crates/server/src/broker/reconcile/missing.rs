@@ -69,8 +69,8 @@ enum Fate {
     Listed(usize, Offset),
     /// The directory with this index has this checkpointed high watermark for the log.
     Checkpointed(usize, Offset),
-    /// The directory that the metadata names has been replaced, emptied or given up, or shows only that it once had the
-    /// log. The directory with this index takes the log.
+    /// A directory that may have had the log has been replaced, emptied or given up, or shows only that it once had
+    /// the log. The directory with this index takes the log.
     Displaced(usize),
     /// The metadata names no directory, and the directory with this index has never been used. That is the case after a
     /// restore.
@@ -272,10 +272,14 @@ impl Reconciler {
         }
         let is_unknown = assigned.is_none_or(|id| id.is_reserved());
         let mut homes = readable.iter().filter(|(at, _)| is_unknown || is_assigned(*at)).peekable();
-        if homes.peek().is_none() {
+        let Some(&&(home, _)) = homes.peek() else {
             let emptiest = readable.iter().min_by_key(|(_, it)| it.stored.len());
             return emptiest.map_or(Fate::Present, |(at, _)| Fate::Displaced(*at));
-        }
+        };
+        // The metadata learns of a new or moved log's directory only afterwards, so one that is gone may have had it.
+        let is_gone = |id: &Uuid| readable.iter().all(|(at, _)| dirs[*at].id != *id);
+        let is_doubtful = self.previous_dirs.iter().any(is_gone);
+        let may_be_restored = !is_doubtful || self.previous_dirs.iter().all(is_gone);
         let fate_in = |(at, traces): &(usize, Traces)| match (&traces.listed, &traces.high_watermarks) {
             _ if traces.unlisted.contains(name) => Some(Fate::Displaced(*at)),
             (Some(_), _) => None,
@@ -284,10 +288,10 @@ impl Reconciler {
                 _ => (traces.once_listed.get(name) == Some(&topic_id) && !traces.bare.contains(name))
                     .then_some(Fate::Displaced(*at)),
             },
-            (None, None) if is_unknown => Some(Fate::Unassigned(*at)),
+            (None, None) if is_unknown && may_be_restored => Some(Fate::Unassigned(*at)),
             (None, None) => Some(Fate::Displaced(*at)),
         };
-        homes.find_map(fate_in).unwrap_or(Fate::New)
+        homes.find_map(fate_in).unwrap_or(if is_doubtful { Fate::Displaced(home) } else { Fate::New })
     }
 
     /// Records a possible loss if a partition continues without this replica's lost log, and no operator has decided
