@@ -16,7 +16,7 @@ pub enum Allowance {
     /// A record of a compacted topic is missing, and is aborted, a tombstone, or has a later one with its key.
     Compaction,
     /// A record without `fsync` is missing after a power failure has taken its last copy. So does a kill before the
-    /// next sync of a segment whose file has been replaced.
+    /// next sync of a segment whose file has been replaced, if that was the last copy or that replica is elected.
     PowerFailure,
     /// A record is missing after an unclean election that an operator or the topic's config has allowed.
     UncleanElection,

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_commit_log::disk::CrashImage;
+use ottla_model::NodeId;
 
 use super::copies::Copy;
-use super::harms::{Harm, Mark, Replaced};
+use super::harms::{Harm, Mark, Replaced, Unnoticed};
 use super::plan::Part;
 use super::state::Combined;
+use crate::cluster::allowances::Allowance;
 use crate::cluster::history::Cause;
 use crate::cluster::host::Host;
 use crate::cluster::session::Partition;
@@ -79,16 +81,48 @@ pub fn follow_replaced_files(world: &mut World, state: &mut Combined) {
             continue;
         }
         host.may_find_damage = true;
+        let offsets = stored..written.max(copy.end());
+        let was_killed = host.disk.inspect(&copy.dir.with_file_name(".kafka_cleanshutdown")).is_err();
+        if let Some(known) = state.registration(partition).filter(|_| was_killed && stored < committed) {
+            let epoch = known.leader_epoch;
+            state.unnoticed.push(Unnoticed { host: id, partition, offsets: offsets.clone(), epoch });
+        }
         state.harms.add(Harm {
             host: id,
             partition,
-            offsets: stored..written.max(copy.end()),
+            offsets,
             cause: Cause::PowerFailure,
             epochs: copy.epochs(),
             tiered_end: 0,
             mark: Mark::End { has_started: false },
         });
         state.reassess(world, partition);
+    }
+    follow_unnoticed_losses(world, state);
+}
+
+/// A broker cannot know what a kill has taken from a replaced segment. It may stay eligible, and be elected without
+/// those records although another replica has them.
+fn follow_unnoticed_losses(world: &mut World, state: &mut Combined) {
+    for Unnoticed { host, partition, offsets, epoch } in std::mem::take(&mut state.unnoticed) {
+        let (mut stays_eligible, mut is_elected) = (false, false);
+        for node in world.hosts.iter().filter_map(Host::node) {
+            let (image, id) = (node.image(), NodeId(host));
+            let known =
+                image.topics.by_name(partition.topic).and_then(|it| it.partitions.get(&partition.index));
+            let is_fenced = image.cluster.broker(id).is_some_and(|it| it.fenced);
+            stays_eligible |= is_fenced && known.is_some_and(|it| it.is_eligible(id));
+            is_elected |= known.is_some_and(|it| it.leader == id && it.leader_epoch > epoch);
+        }
+        if stays_eligible && world.invariants.allow_shorter(partition.topic, partition.index) {
+            state.history.allow(Allowance::ShorterReplica);
+        }
+        if is_elected {
+            state.history.add_loss(partition, offsets.clone(), Cause::PowerFailure);
+            state.harms.destroy(partition, offsets, Cause::PowerFailure);
+        } else if state.harms.of(host, partition).any(|it| it.offsets == offsets) {
+            state.unnoticed.push(Unnoticed { host, partition, offsets, epoch });
+        }
     }
 }
 

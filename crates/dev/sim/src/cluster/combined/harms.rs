@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::NodeId;
+use ottla_model::{LeaderEpoch, NodeId};
 
 use super::copies::{Copy, StoredBatch};
 use crate::cluster::findings::Event;
@@ -51,6 +51,15 @@ pub struct Replaced {
     pub partition: Partition,
     /// The offset after the last batch of the new file.
     pub end: i64,
+}
+
+/// The offsets that a kill has taken from a [`Replaced`] segment, with the leader epoch at that time.
+#[derive(Debug)]
+pub struct Unnoticed {
+    pub host: i32,
+    pub partition: Partition,
+    pub offsets: Range<i64>,
+    pub epoch: LeaderEpoch,
 }
 
 /// How to tell that a harm has not healed.

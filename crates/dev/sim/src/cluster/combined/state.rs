@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use super::balancer::SharedLog;
 use super::configs::OFFSET_EXPIRY_MS;
 use super::deliveries::Deliveries;
-use super::harms::{Harms, Replaced};
+use super::harms::{Harms, Replaced, Unnoticed};
 use super::manifests::Manifests;
 use super::ownership::{ConsumerStatus, Ownership};
 use super::plan::{Part, Plan};
@@ -64,6 +64,8 @@ pub struct Combined {
     pub kept_files: BTreeMap<(i32, u64), (Partition, i64)>,
     /// The segments that have been replaced under a running broker and not synced since, by host and path.
     pub replaced: BTreeMap<(i32, PathBuf), Replaced>,
+    /// What kills have taken from such segments, until their replicas are in sync again.
+    pub unnoticed: Vec<Unnoticed>,
     /// How far the clients' wall clock is ahead.
     pub clock_shift_ms: i64,
     /// The most that any host's wall clock has been ahead.
