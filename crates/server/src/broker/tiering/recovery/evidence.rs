@@ -46,6 +46,8 @@ struct Stored {
     /// The newest segment, if the catalog does not list it.
     newest: Option<(Arc<RemoteSegment>, LastBatch)>,
     lacks_segments: bool,
+    /// Why the catalog cannot show whether a later leader has copied that segment.
+    doubt: Option<TierError>,
 }
 
 /// Returns the findings of the leader of `epoch`. Without `reads_store`, an earlier listing counts as still valid.
@@ -88,12 +90,20 @@ pub async fn gather(
         },
     };
     let lacks_segments = stored.as_ref().is_ok_and(|it| it.lacks_segments);
-    let newest = stored.map(|it| it.newest);
+    let (newest, doubt) = stored.map_or_else(|error| (Err(error), None), |it| (Ok(it.newest), it.doubt));
     let store = match &newest {
         Ok(Some((segment, batch))) => leader.compare_unlisted(segment, *batch),
         Ok(None) => Relation::Empty,
         Err(_) => Relation::Unknown,
     };
+    // A segment in doubt proves no conflict and is no base to continue from. The leader must not reuse its offsets
+    // either, so it waits, as it does for a different log that the catalog cannot confirm.
+    let (catalog, store) = match (&doubt, store) {
+        (None, _) => (catalog, store),
+        (Some(_), Relation::Ahead | Relation::Differs) => (Relation::Unknown, Relation::Differs),
+        (Some(_), _) => (catalog, Relation::Unknown),
+    };
+    let newest = doubt.map_or(newest, Err);
     let is_incomplete = hides_segments && matches!(store, Relation::Empty | Relation::Agrees);
     let store = if is_incomplete { Relation::Unknown } else { store };
     let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
@@ -158,19 +168,20 @@ async fn read_store(
     let lacks_segments =
         readable.iter().any(|it| missing_object(shared.storage.prefix(), it, &objects).is_some());
     let mut unlisted = select_unlisted(shared, handle, snapshot, segments, log == LogState::Lost).await?;
+    let mut doubt = None;
     if unlisted.iter().any(|it| it.last_epoch() >= epoch) {
         // Read the catalog again. A later leader records a segment there before it uploads it, so the segment may not
         // be unlisted after all.
-        shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
+        doubt = shared.metadata.catch_up(partition_id(handle), Instant::now()).await.err().map(Into::into);
         unlisted.retain(|it| shared.metadata.state(it).is_none());
     }
     let Some(newest) = newest_unlisted(&readable, &unlisted, &snapshot.local.log) else {
         // An empty listing counts only if the marker is still there, because a vanished mount looks empty too.
         shared.ownership.check_marker().await?;
-        return Ok(Stored { newest: None, lacks_segments });
+        return Ok(Stored { newest: None, lacks_segments, doubt });
     };
     let batch = compare_batch(shared, handle, snapshot, epoch, newest).await?;
-    Ok(Stored { newest: Some((newest.clone(), batch)), lacks_segments })
+    Ok(Stored { newest: Some((newest.clone(), batch)), lacks_segments, doubt })
 }
 
 /// Returns the segments that the store has and the catalog lacks. A restore omits some segments of its source cluster
