@@ -68,6 +68,8 @@ pub enum Timer {
     MirrorResponseAge,
     /// The wait for a tier while a mirror compares logs.
     MirrorTierRead,
+    /// The wait of a new leader for the tier's catalog. With zero, its wait for the store has no timeout.
+    TierCatalog,
     /// The time for which tiering fails before that is reported.
     TierFailure,
     /// The wait of a request for the creation of its log.

@@ -4,6 +4,7 @@ mod backups;
 mod evidence;
 mod lost_objects;
 mod metadata;
+mod offline_catalog;
 mod ownership;
 mod returns;
 mod transfers;

@@ -10,20 +10,21 @@ use super::lost_objects::scrub;
 use super::*;
 use crate::requests::delete_records;
 
-/// Stores the `written` objects of the segment at `base_offset` under a new id, and records the start of that copy.
-/// Returns their keys.
-async fn begin_second_copy(
-    client: &mut Client,
+/// Stores the `written` objects of the segment at `base_offset` under a new id, as a segment that `change` has edited.
+/// Returns that segment.
+pub fn store_second_copy(
     store: &MemoryStore,
     base_offset: i64,
     written: &[SegmentObject],
-) -> Vec<String> {
+    change: impl FnOnce(&mut RemoteSegment),
+) -> RemoteSegment {
     let name = format!("/0/{base_offset:020}-");
     let is_manifest = |key: &String| key.contains(&name) && key.ends_with(SegmentObject::Manifest.suffix());
     let manifest = store.object(&objects(store).into_iter().find(is_manifest).unwrap()).unwrap();
     let Manifest { segment, indexes, .. } = Manifest::parse(&manifest).unwrap();
     let first = segment.unwrap();
-    let second = RemoteSegment { id: Uuid::from_u128(1000 + base_offset as u128), ..first.clone() };
+    let mut second = RemoteSegment { id: Uuid::from_u128(1000 + base_offset as u128), ..first.clone() };
+    change(&mut second);
     let (from, to) = (ObjectKeys::new("", &first), ObjectKeys::new("", &second));
     for object in written {
         let bytes = match object {
@@ -32,12 +33,24 @@ async fn begin_second_copy(
         };
         store.insert(&to.of(*object), bytes);
     }
-    let record = TierRecord::Segment(Arc::new(second), SegmentState::CopyStarted);
+    second
+}
+
+/// Stores the `written` objects of the segment at `base_offset` under a new id, and records the start of that copy.
+/// Returns their keys.
+async fn begin_second_copy(
+    client: &mut Client,
+    store: &MemoryStore,
+    base_offset: i64,
+    written: &[SegmentObject],
+) -> Vec<String> {
+    let second = Arc::new(store_second_copy(store, base_offset, written, |_| ()));
+    let record = TierRecord::Segment(second.clone(), SegmentState::CopyStarted);
     let mut batch = BatchBuilder::default();
-    batch.append(first.copied_at, None, Some(&record.encode()));
+    batch.append(second.copied_at, None, Some(&record.encode()));
     let request = produce_batch((METADATA_TOPIC, 0), -1, batch.build());
     assert_eq!(client.send(&request, 11).await.responses[0].partition_responses[0].error_code, 0);
-    written.iter().map(|object| to.of(*object)).collect()
+    written.iter().map(|object| ObjectKeys::new("", &second).of(*object)).collect()
 }
 
 /// A rebuild may be listing the complete copy, or an unclean election may bring back the record that finishes it.

@@ -10,6 +10,7 @@ use ottla_remote_log::Inventory;
 use ottla_tier::{
     Evidence, LastBatch, LogState, Owner, Relation, RemoteSegment, missing_object, newest_unlisted,
 };
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::partition::PartitionHandle;
@@ -57,7 +58,8 @@ pub async fn gather(
     epoch: LeaderEpoch,
     reads_store: bool,
 ) -> Result<Findings, TierError> {
-    let patience = if handle.awaited_epoch().is_some() { SOURCE_TIMEOUT } else { Duration::ZERO };
+    let patience =
+        if handle.awaited_epoch().is_some() { Timer::TierCatalog.or(SOURCE_TIMEOUT) } else { Duration::ZERO };
     let loaded = load_catalog(shared, handle, patience).await;
     let snapshot = Snapshot::take(shared, handle).await?;
     if snapshot.local.leader_epoch.or(handle.awaited_epoch()) != Some(epoch) {
