@@ -191,8 +191,19 @@ pub fn check_silence(state: &Combined) -> Result<(), String> {
             .losses_of(partition)
             .all(|it| it.cause != Cause::LostObject || it.offsets.end <= start)
     };
+    // So does that of a lost range, possibly before the operator looks. A loss includes the offset after its log.
+    let has_expired = |partition: Partition| {
+        let start = state.log_starts.get(&partition).copied().unwrap_or(0);
+        let mut losses = state.history.causes.losses_of(partition).filter(|it| it.cause.needs_report());
+        state
+            .lost_ends
+            .get(&partition)
+            .is_some_and(|&end| end <= start && losses.all(|it| it.offsets.end - 1 <= end))
+    };
     let Some((partition, (cause, symptom))) = unreported.find(|(partition, (cause, _))| {
-        !(state.named.contains(partition) || *cause == Cause::LostObject && is_deleted(**partition))
+        !(state.named.contains(partition)
+            || *cause == Cause::LostObject && is_deleted(**partition)
+            || has_expired(**partition))
     }) else {
         return Ok(());
     };

@@ -225,6 +225,9 @@ fn observe_replica(state: &mut Combined, host: &Host, partition: Partition, hand
     }
     for damage in view.damage().into_iter().flat_map(|segment| segment.ranges) {
         state.damaged.insert(partition);
+        if damage.repair.state == RepairState::Lost {
+            raise(state.lost_ends.entry(partition).or_default(), damage.offsets.end);
+        }
         match false_alarm(state, host, partition, &damage) {
             Some(_) if has_later_source(state, id, partition, &damage) => {
                 state.history.allow(Allowance::LaterSource);

@@ -48,6 +48,8 @@ pub struct Combined {
     pub log_starts: BTreeMap<Partition, i64>,
     /// The partitions of which a running replica has a damaged range.
     pub damaged: BTreeSet<Partition>,
+    /// The end of the last range that a replica has reported as lost.
+    pub lost_ends: BTreeMap<Partition, i64>,
     /// The partitions that the cluster's health has named.
     pub named: BTreeSet<Partition>,
     /// The time until which an operator's request can cause an unclean election.
