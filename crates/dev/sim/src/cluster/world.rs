@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_commit_log::LogView;
 use ottla_commit_log::disk::{CrashImage, SimFault};
+use ottla_commit_log::{LogView, names};
 use ottla_model::{NodeId, Offset, Uuid};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::random;
@@ -487,7 +487,10 @@ impl World {
     pub fn fill_disk(&mut self, id: i32) {
         let (left, ms) = (self.random.below(2000) as u64, self.duration(500, 9000));
         let host = &self.hosts[id as usize - 1];
-        if !host.disk_is_broken {
+        // A node may exit if its disk is full before its first start has created the reserve.
+        let has_started =
+            host.node().is_some() || host.disk.files().iter().any(|it| it.0.ends_with(names::RESERVE));
+        if !host.disk_is_broken && has_started {
             host.disk.inject(SimFault::Full(host.disk.used_bytes() + left));
             self.note(format!("the disk of host {id} has {left} bytes left for {ms} ms"));
             self.full_disks.push((self.now_ms + ms, id));
