@@ -159,8 +159,7 @@ pub fn read_timestamp(disk: &dyn Disk, path: &Path) -> Result<Millis, SnapshotEr
 }
 
 /// Checks the checksum of every batch and the presence of the footer, without decoding the records.
-pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), SnapshotError> {
-    let file = disk.open(path, OpenMode::Read).during("open", || path.into())?;
+pub(crate) fn verify(file: Arc<dyn DiskFile>, path: &Path) -> Result<(), SnapshotError> {
     let (mut reader, mut control_batches, mut ends_with_control) =
         (Reader { path, file, position: 0 }, 0, false);
     while let Some(is_control) = reader.next_with(|batch| Ok(batch.header.is_control()))? {

@@ -282,7 +282,7 @@ impl<R: LogRecord> Driver<R> {
         };
         if piece.position == 0
             && self.damaged_snapshot != Some(id)
-            && let Err(error) = snapshot::verify(&*self.disk, &path)
+            && let Err(error) = snapshot::verify(Arc::clone(&file), &path)
         {
             self.log.findings().add(
                 DamageKind::Checkpoint,
@@ -311,6 +311,7 @@ impl<R: LogRecord> Driver<R> {
 mod tests {
     use std::path::Path;
 
+    use ottla_commit_log::disk::SimFault;
     use ottla_commit_log::names::DAMAGED;
     use ottla_commit_log::{Disk, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
     use ottla_model::{LeaderEpoch, Millis, NodeId, Uuid};
@@ -369,6 +370,18 @@ mod tests {
             drop(driver);
             assert_eq!(open(&disk).log.log_start_offset(), Offset(9));
         }
+    }
+
+    #[test]
+    fn snapshot_is_served_with_the_last_free_descriptor() {
+        let (disk, id) = (SimDisk::new(), SnapshotId { end: Offset(5), epoch: LeaderEpoch(1) });
+        let mut driver = open(&disk);
+        write_snapshot(&disk, id);
+        disk.inject(SimFault::OpenFilesMax(disk.open_files() + 1));
+        let snapshot = LogPosition { offset: id.end, epoch: id.epoch };
+        let mut piece = FetchedSnapshot { snapshot, position: 0, bytes: 1 << 20, size: 0 };
+        assert!(driver.read_piece(&mut piece).unwrap().is_ok());
+        assert_eq!(driver.log.findings().count(DamageKind::Checkpoint), 0);
     }
 
     /// No replica can resume from a snapshot that ends below the log start offset, yet a leader would treat it as its
