@@ -177,6 +177,14 @@ impl History {
         if let Some(&stored) = self.logs.get(&(partition, offset)) {
             let evidence =
                 format!("offset {offset} of {partition} has both record {stored} and record {number}");
+            // A lost object does not free its offsets.
+            let is_kept = self
+                .causes
+                .loss_of(partition, offset, stored)
+                .is_some_and(|it| it.cause == Cause::LostObject);
+            if is_kept && self.may_pass_for_retry(number, &evidence) {
+                return self.untrack(number);
+            }
             // A deposed leader can show the lost record after its successor has shown the new one.
             if self.is_lost(stored, offset, &evidence) || self.is_forgotten(stored, offset, &evidence) {
                 self.untrack(stored);
