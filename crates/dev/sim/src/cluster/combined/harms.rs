@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, NodeId};
 
-use super::copies::{Copy, StoredBatch};
+use super::copies::{Copy, SegmentFile, StoredBatch};
 use crate::cluster::findings::Event;
 use crate::cluster::history::{Cause, History};
 use crate::cluster::host::Host;
@@ -187,6 +187,12 @@ impl Harms {
         };
         let common = 0..copy.batches().find(has_diverged).map_or(copy.end(), |it| it.offsets.start);
         let mut intact = vec![common];
+        // An unfinished copy is not synced, and counts only up to the first segment that has lost its end.
+        let end_of = |it: &SegmentFile| it.batches.last().map_or(it.base_offset, |batch| batch.offsets.end);
+        let short = copy.segments.array_windows().find(|[segment, next]| end_of(segment) < next.base_offset);
+        if let Some([segment, _]) = short.filter(|_| copy.is_future) {
+            intact = subtract(intact, &(end_of(segment)..i64::MAX));
+        }
         for own in self.of(host.id, harm.partition) {
             match own.mark {
                 Mark::End { has_started: true } if !has_damage(host, harm.partition) => {}
