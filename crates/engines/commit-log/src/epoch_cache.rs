@@ -141,7 +141,8 @@ impl EpochCache {
             return Some((epoch, log_end));
         }
         let higher = self.entries.iter().find(|entry| entry.epoch > epoch)?;
-        match self.entries.iter().rev().find(|entry| entry.epoch <= epoch) {
+        // The tier records -1 for a segment without epochs. No follower could truncate to the end of that.
+        match self.entries.iter().rev().find(|entry| entry.epoch.is_some() && entry.epoch <= epoch) {
             Some(floor) => Some((floor.epoch, higher.start_offset)),
             None => Some((epoch, higher.start_offset)),
         }
@@ -173,6 +174,12 @@ mod tests {
         assert_eq!(end(5), Some((5, 30)));
         assert_eq!(end(6), None);
         assert_eq!(EpochCache::default().end_offset_for(LeaderEpoch(0), Offset(3)), None);
+    }
+
+    #[test]
+    fn offsets_without_an_epoch_end_no_earlier_epoch() {
+        let end = cache(&[(-1, 0), (6, 80)]).end_offset_for(LeaderEpoch(5), Offset(90));
+        assert_eq!(end, Some((LeaderEpoch(5), Offset(80))));
     }
 
     #[test]

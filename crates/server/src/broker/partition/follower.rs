@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_record::Batch;
 use ottla_replication::{EpochEnd, truncation_offset};
 use ottla_runtime::clock;
 use tracing::{info, warn};
@@ -111,6 +112,13 @@ impl Partition {
             self.absence.has_lost_records |= self.log.lost_end().is_some();
             self.log.forget_lost_end()?;
         }
+        if let Some(offset) = replicated.batches.first().and_then(|batch| self.given_up_from(batch)) {
+            // These may be the last copies, whatever the high watermark and the elections suggest.
+            let offset = self.before_compaction(offset);
+            self.log.set_aside_from(offset, now)?;
+            self.truncate(offset, now)?;
+            return Ok(self.follower_log());
+        }
         self.lacks_room = false;
         if self.log.config().cleanup_compact {
             match self.check_absence(&replicated, now) {
@@ -146,6 +154,15 @@ impl Partition {
             log if must_wait => Err(FollowError::Outdated(log)),
             log => Ok(log),
         }
+    }
+
+    /// Returns the base offset of a leader's empty batch that holds the end of this log. The leader has given those
+    /// offsets up without this replica, which no leader epoch shows, and the batch cannot follow the local records.
+    fn given_up_from(&self, Batch { header, .. }: &Batch) -> Option<Offset> {
+        let end = self.log.log_end_offset();
+        let holds_end = header.record_count == 0 && header.base_offset < end && end <= header.last_offset();
+        let has_records = || self.log.size_bytes() > 0 && self.log.log_start_offset() < end;
+        (holds_end && has_records() && !self.is_electable()).then_some(header.base_offset)
     }
 
     /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier

@@ -301,6 +301,28 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
     assert_eq!(end.await.unwrap(), Offset(8));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_that_ends_inside_a_range_that_the_leader_has_given_up_keeps_its_part_aside() {
+    let disk = SimDisk::new();
+    let (shard, slot) = durable_partition(&disk).await;
+    let ends = shard.run(move |state| {
+        let (partition, epoch) = (state.partition(slot).unwrap(), LeaderEpoch(0));
+        follow_eight(partition, epoch);
+        let mut builder = BatchBuilder::default().base_offset(Offset(5)).leader_epoch(epoch);
+        (0..10).for_each(|_| builder.append(Millis(1), None, Some(b"v")));
+        let full = Batch::parse(&builder.build()).unwrap();
+        let empty = Batch::parse(&BatchBuilder::like(&full.header).build()).unwrap();
+        [full, empty.clone(), empty].map(|batch| {
+            let (high_watermark, log_start) = (Offset(15), Offset(0));
+            let replicated = Replicated { epoch, batches: [batch].into(), high_watermark, log_start };
+            partition.replicate(replicated, Millis(1)).ok().map(|log| log.end.0)
+        })
+    });
+    // The base offset of a batch with records may be damaged, so that batch truncates nothing.
+    assert_eq!(ends.await, [None, Some(5), Some(15)]);
+    assert!(disk.files().iter().any(|(path, ..)| path.extension().is_some_and(|it| it == "damaged")));
+}
+
 /// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
 fn follow_eight(partition: &mut Partition, epoch: LeaderEpoch) {
     let registration = Registration { leader_epoch: epoch, ..registration(NodeId(2)) };
