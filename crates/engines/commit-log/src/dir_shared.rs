@@ -68,7 +68,7 @@ pub(crate) struct DirShared {
     pub high_watermarks: Mutex<OffsetCheckpoint>,
     /// The greatest number that the name of a directory in here has had.
     pub last_number: Mutex<u128>,
-    /// Deleted logs that are no longer in `cleaner_offsets`, but may still be in its file.
+    /// The logs whose entries have been removed or lowered in `cleaner_offsets`, but perhaps not in its file.
     pub stale_cleaner_entries: Mutex<BTreeSet<TopicPartition>>,
 }
 
@@ -209,7 +209,8 @@ impl DirShared {
             Some(known) if *known > offset => *known = offset,
             _ => return Ok(()),
         }
-        self.write_offsets(CLEANER_CHECKPOINT, &offsets)
+        let written = self.write_offsets(CLEANER_CHECKPOINT, &offsets);
+        written.inspect_err(|_| _ = self.stale_cleaner_entries.lock().insert(partition.clone()))
     }
 
     /// See [`LogDir::checkpoint_log_starts`](crate::LogDir::checkpoint_log_starts). `on_disk` is the locked checkpoint.

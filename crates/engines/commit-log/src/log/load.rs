@@ -47,6 +47,7 @@ impl Log {
     ) -> Result<(Self, LoadReport), StorageError> {
         let mut gaps = listed.as_ref().map(|listed| listed.gaps.clone()).unwrap_or_default();
         gaps.raise_compacted_end(dir.cleaner_offset(&partition).unwrap_or(Offset::ZERO));
+        let is_exact = options.trust.is_exact;
         let loader = Loader {
             listed,
             comparison: Default::default(),
@@ -68,7 +69,14 @@ impl Log {
             producers: None,
             retry_window_start: Offset::ZERO,
         };
-        loader.load(partition)
+        let (log, report) = loader.load(partition)?;
+        // The offset is that of a longer log. It would become valid again when this one grows by uncleaned records.
+        if log.cleaner_offset() > log.log_end_offset() {
+            // Without an exact listing, the remaining segments may be another replica's.
+            let cleaned = if is_exact { log.log_end_offset() } else { log.log_start_offset() };
+            unless_disk_full(log.dir.lower_cleaner_offset(log.partition(), cleaned))?;
+        }
+        Ok((log, report))
     }
 
     /// Writes and syncs everything so that the next start, of Apache Kafka too, finds the log complete. Many logs close

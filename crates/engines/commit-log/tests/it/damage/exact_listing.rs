@@ -142,6 +142,20 @@ fn cleaner_offset_counts_only_with_its_checksum() {
 }
 
 #[test]
+fn log_that_has_lost_its_segments_loses_its_cleaner_offset() {
+    let (disk, dir, _log) = running(&compacted());
+    dir.set_cleaner_offset(&tp(), Offset(7)).unwrap();
+    let (disk, path) = (disk.kill(), Path::new(DIR).join(tp().to_string()));
+    for file in disk.list(&path).unwrap().iter().filter(|it| it.name != "partition.metadata") {
+        disk.remove_file(&path.join(&file.name)).unwrap();
+    }
+    let dir = open_dir(disk, DIR);
+    dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim: true });
+    let logs = dir.load_all(1, &|_, _| Disposition::Load(compacted()), NOW).unwrap().logs;
+    assert_eq!((logs[0].log_end_offset(), dir.cleaner_offset(&tp())), (Offset(0), Some(Offset(0))));
+}
+
+#[test]
 fn committed_records_are_kept_aside_also_on_a_nearly_full_disk() {
     let (disk, _dir, mut log) = running(&settings());
     let removed: Vec<u8> = read_all(&log, Offset(3), 1).into_iter().flat_map(|it| it.bytes).collect();
