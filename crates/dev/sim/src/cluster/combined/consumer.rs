@@ -50,8 +50,10 @@ struct FetchSession {
 /// Follows the end of every partition.
 pub async fn follow(mut session: Session) {
     let mut sessions = BTreeMap::<i32, FetchSession>::new();
+    // A fetch returns one tiered segment, so a consumer that is behind stays with that partition.
+    let mut behind = None;
     while session.phase() != Phase::Stopping {
-        let partition = session.pick_data();
+        let partition = behind.take().unwrap_or_else(|| session.pick_data());
         let (node, data) = (session.leader(partition).node, session.state().data.clone());
         let want = |partition: Partition| {
             let from = session.state().positions.get(&partition).copied().unwrap_or(0);
@@ -85,8 +87,14 @@ pub async fn follow(mut session: Session) {
                         == (topic.topic_id, data.partition_index)
                 };
                 let Some(&wanted) = wanted.iter().find(is_its) else { continue };
-                has_records |= data.records.as_ref().is_some_and(|records| !records.is_empty());
+                let (is_empty, end) =
+                    (data.records.as_ref().is_none_or(|it| it.is_empty()), data.last_stable_offset);
+                has_records |= !is_empty;
                 is_intact &= advance(&mut session, wanted, data).await;
+                let position = session.state().positions.get(&wanted.partition).copied().unwrap_or(0);
+                if !is_empty && (wanted.from + 1..end).contains(&position) {
+                    behind = Some(wanted.partition);
+                }
             }
         }
         if is_intact {
