@@ -16,6 +16,31 @@ const FOLDERS: [&str; 6] = [
     "crates/server/src/quorum",
 ];
 
+/// The probes that random seeds rarely reach, each below a crate test that does, or below a reason.
+const LISTED: &str = include_str!("probes.txt");
+
+/// Returns the line of the list that explains a probe, which starts with `test:` or `reason:`.
+pub fn explanation(place: &str, message: &str) -> Option<&'static str> {
+    let entry = entry(place, message);
+    listed().find(|(it, _)| *it == entry).map(|(_, explanation)| explanation)
+}
+
+/// Returns a probe as the list has it. That is without the line number, which changes too often.
+fn entry(place: &str, message: &str) -> String {
+    let file = place.split_once(':').map_or(place, |(file, _)| file);
+    format!("{file}: {message}").trim_end().to_owned()
+}
+
+/// Returns the entries of the list with their explanations.
+fn listed() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let mut explanation = "";
+    LISTED.lines().filter_map(move |line| {
+        let entry = line.strip_prefix("    ");
+        explanation = if entry.is_some() { explanation } else { line };
+        entry.map(|entry| (entry, explanation))
+    })
+}
+
 /// Returns the start of each probe's message by its place, which is `FILE:LINE`.
 pub fn all(root: &Path) -> Result<BTreeMap<String, String>> {
     let probe = Regex::new(r#"\b(?:warn|error)!\([^";]*(?:"([^"\\\n]{0,70}))?"#)?;
@@ -33,4 +58,36 @@ pub fn all(root: &Path) -> Result<BTreeMap<String, String>> {
         }
     }
     Ok(probes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::command;
+
+    #[test]
+    fn list_names_only_probes_and_tests_that_exist() {
+        let probes = all(command::root()).unwrap();
+        let probes = BTreeSet::from_iter(probes.iter().map(|(place, message)| entry(place, message)));
+        for (entry, explanation) in listed() {
+            assert!(probes.contains(entry), "no probe is `{entry}`");
+            let Some(test) = explanation.strip_prefix("test: ") else {
+                assert!(explanation.starts_with("reason: "), "`{entry}` has no explanation");
+                continue;
+            };
+            let (file, name) = test.split_once(' ').unwrap();
+            let source = fs::read_to_string(command::root().join(file)).unwrap();
+            assert!(source.contains(&format!("fn {name}(")), "{file} has no test {name}");
+        }
+    }
+
+    #[test]
+    fn listed_probe_is_explained_on_any_line() {
+        let (entry, explained) = listed().next().unwrap();
+        let (file, message) = entry.split_once(": ").unwrap();
+        assert_eq!(explanation(&format!("{file}:7"), message), Some(explained));
+        assert_eq!(explanation(&format!("{file}:7"), "another message"), None);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::probes::explanation;
 use super::results::{Results, Run};
 
 /// The number of seeds that are listed for one kind of failure.
@@ -92,11 +93,20 @@ fn allowances(runs: &[&Run]) -> Vec<String> {
 fn coverage(runs: &[&Run], probes: &BTreeMap<String, String>) -> Vec<String> {
     let reached: BTreeSet<&str> = runs.iter().flat_map(|run| run.list("probes")).collect();
     let missed = Vec::from_iter(probes.iter().filter(|(place, _)| !reached.contains(place.as_str())));
+    let unlisted = missed.iter().filter(|(place, message)| explanation(place, message).is_none());
     let mut lines = titled(
-        "probes that no seed has reached",
-        missed.iter().map(|(place, message)| format!("    {place}: {message}")),
+        "probes that no seed has reached, and that `probes.txt` does not list",
+        unlisted.map(|(place, message)| format!("    {place}: {message}")),
     );
-    lines.push(format!("the seeds have reached {} of {} probes", probes.len() - missed.len(), probes.len()));
+    let [tested, excused] = ["test:", "reason:"].map(|kind| {
+        let explanations = missed.iter().filter_map(|(place, message)| explanation(place, message));
+        explanations.filter(|it| it.starts_with(kind)).count()
+    });
+    lines.push(format!(
+        "the seeds have reached {} of {} probes; {tested} others have a crate test, and {excused} a reason",
+        probes.len() - missed.len(),
+        probes.len()
+    ));
     let mut pairs = BTreeMap::<[&str; 2], usize>::new();
     for features in runs.iter().map(|run| Vec::from_iter(run.list("features"))) {
         for (at, first) in features.iter().enumerate() {
@@ -142,7 +152,10 @@ mod tests {
         let probes = ["a.rs:1", "a.rs:2"].map(|place| (place.to_owned(), "text".to_owned())).into();
         assert_eq!(
             coverage(&runs, &probes)[1..],
-            ["    a.rs:2: text", "the seeds have reached 1 of 2 probes"]
+            [
+                "    a.rs:2: text",
+                "the seeds have reached 1 of 2 probes; 0 others have a crate test, and 0 a reason"
+            ]
         );
     }
 }
