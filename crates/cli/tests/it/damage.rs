@@ -291,6 +291,18 @@ fn missing_log_is_lost_although_another_directory_is_offline() {
 }
 
 #[test]
+fn moved_log_is_not_created_again_if_its_new_directory_fails_to_load() {
+    let checkpoint = "$2/recovery-point-offset-checkpoint";
+    let cluster = restart_with_two_dirs(
+        "topics list",
+        &format!("mv $1/t-0 $2 && rm -f {checkpoint} && mkdir {checkpoint}"),
+    );
+    let logs = ["data/a/t-0", "data/b/t-0"].into_iter().filter(|dir| cluster.path(1, dir).exists());
+    assert_eq!(logs.count(), 1);
+    await_problem(&cluster, "without a leader: t-0");
+}
+
+#[test]
 fn missing_segment_is_lost_although_its_directory_was_offline_for_one_start() {
     let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
     cluster.configure(1, &format!("metadata.log.dir={}", cluster.path(1, "metadata").display()));

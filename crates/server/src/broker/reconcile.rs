@@ -50,8 +50,8 @@ pub struct Reconciler {
     loaded: BTreeMap<TopicPartition, (usize, Log)>,
     /// The future logs of moves that were in progress at the last shutdown, with the index of their directory.
     futures: Vec<(usize, Log)>,
-    /// Partitions (topic id, index) whose log could not be created. As in Kafka, they are not retried in another
-    /// directory until the next start.
+    /// Partitions (topic id, index) whose log could not be created or loaded. As in Kafka, they are not retried in
+    /// another directory until the next start.
     failed_creations: HashSet<(Uuid, i32)>,
     /// Partitions whose log will be created when the disk has space, with the directory that may hold a part of it.
     postponed: BTreeMap<(Uuid, i32), Uuid>,
@@ -156,6 +156,7 @@ impl Reconciler {
             return Err(error);
         }
         self.promote_abandoned_futures(image, &lost.futures)?;
+        self.report_unloaded_logs(image, &lost);
         sum.incomplete += lost.eligible;
         Ok(sum)
     }

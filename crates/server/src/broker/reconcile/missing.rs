@@ -19,6 +19,9 @@ pub(super) struct LostLogs {
     pub by_dir: Vec<Substitutes>,
     /// The lost logs that their future logs replace, each with an offset that the lost log is known to have reached.
     pub futures: BTreeMap<TopicPartition, Offset>,
+    /// The logs that are not lost, but in a directory that the metadata does not name. Each has its topic id and the id
+    /// of that directory.
+    pub unreported: Vec<(TopicPartition, Uuid, Uuid)>,
     /// The number of lost logs whose replicas are still in the ISR or the ELR, so that the controller could elect them.
     pub eligible: usize,
     /// The number of lost logs that are fetched again from another replica.
@@ -147,6 +150,10 @@ impl Reconciler {
                 let name = TopicPartition::new(topic.name.clone(), index);
                 let has_future =
                     readable.iter().any(|(_, it)| it.futures.get(&name) == Some(&Some(topic.id)));
+                let homes =
+                    readable.iter().filter(|(_, it)| it.stored.contains(&name)).map(|(at, _)| &dirs[*at]);
+                let unreported = homes.filter(|dir| !dir.is_assigned(known.directory(node_id)));
+                lost.unreported.extend(unreported.map(|dir| (name.clone(), topic.id, dir.id)));
                 match self.fate(&readable, &name, topic.id, known) {
                     Fate::Present => {}
                     Fate::Moved { from, to } => dirs[to].dir.adopt_entry(&dirs[from].dir, &name),
@@ -173,6 +180,20 @@ impl Reconciler {
             info!(partitions = lost.replicated, "fetching missing logs from other replicas");
         }
         lost
+    }
+
+    /// Takes the replicas offline whose logs are in a directory that has failed to load, although the metadata names
+    /// another. They would otherwise get new, empty logs there.
+    pub(super) fn report_unloaded_logs(&mut self, image: &MetadataImage, lost: &LostLogs) {
+        for (name, topic_id, dir) in &lost.unreported {
+            // If the directory that the metadata names is offline too, it may have the newer log.
+            let known = image.topics.partition(*topic_id, name.partition);
+            let is_offline = known.is_some_and(|it| self.log_dirs.may_be_offline(it));
+            if self.log_dirs.has_failed(*dir) && !self.loaded.contains_key(name) && !is_offline {
+                self.failed_creations.insert((*topic_id, name.partition));
+                self.log_dirs.assign(*topic_id, name.partition, *dir);
+            }
+        }
     }
 
     /// Decides what takes the place of a missing log.
