@@ -283,7 +283,12 @@ fn check_kept_files(world: &World, state: &mut Combined) {
     let is_gone =
         |key: &(i32, u64), _: &mut _| world.hosts[key.0 as usize - 1].is_up() && !present.contains(key);
     for ((id, _), (partition, last)) in Vec::from_iter(state.kept_files.extract_if(.., is_gone)) {
-        let has_passed = state.log_starts.get(&partition).is_some_and(|start| last < *start);
+        // A node can exit before its last log start offset is observed.
+        let has_expired =
+            state.history.known(partition, last..i64::MAX).first().is_some_and(|&(offset, number)| {
+                state.history.is_deletable(number, offset) == Some(Allowance::Retention)
+            });
+        let has_passed = has_expired || state.log_starts.get(&partition).is_some_and(|start| last < *start);
         if state.registration(partition).is_some() && !has_passed {
             state.history.fail(format!(
                 "host {id} has deleted the kept file of {partition} that ends at offset {last}"
