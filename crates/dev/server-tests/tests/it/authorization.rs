@@ -291,6 +291,9 @@ async fn filtered_apis_deny_a_principal_without_rights() {
                     BTreeSet::from_iter(Some(sample.error.code().into()).filter(|code| *code != 0));
                 assert_eq!(errors_in(&response), expected, "{key:?} on {name}: {response}");
                 let text = response.to_string();
+                // A random id can contain any short text.
+                let text =
+                    text.replace(node.running.node.cluster_id(), "").replace(&topic_id.to_string(), "");
                 let reveals = ["\"t\"", "\"g\"", "txn-1", "__"].iter().any(|secret| text.contains(secret));
                 assert!(*has_names || !reveals, "{key:?} on {name}: {response}");
             }
