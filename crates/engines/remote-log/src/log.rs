@@ -160,6 +160,9 @@ impl RemoteLog {
 
     /// Returns the headers of the batches with `offset` in the local log and in `segment`, which `tier` need not have.
     /// The result is `None` if either has no such batch, or a legacy format. It waits while the store is unavailable.
+    ///
+    /// A failure does not count among the [damages](Self::damages), because no reader needs such a segment. A former
+    /// leader may be deleting it as an unfinished copy.
     pub async fn local_and_stored_header(
         &self,
         tier: &Arc<Tier>,
@@ -170,10 +173,11 @@ impl RemoteLog {
             |it| segment.contains(it).then(|| (tier.clone(), segment.clone())).ok_or(Miss::Local(it));
         let block = loop {
             let changed = self.loads.storage.changed.notified();
-            match self.outcome(offset, self.find_in(offset, segment_at))? {
-                RemoteRead::Ready(found) => break found.block,
-                RemoteRead::Pending => _ = timeout(RECHECK, changed).await,
-                RemoteRead::Local(_) => return Ok(None),
+            match self.find_in(offset, segment_at) {
+                Ok(found) => break found.block,
+                Err(Miss::Pending) => _ = timeout(RECHECK, changed).await,
+                Err(Miss::Local(_)) => return Ok(None),
+                Err(Miss::Damaged(cause) | Miss::Hole(cause)) => return Err(ReadError::Remote(cause)),
             }
         };
         let local = loops::run_long_here(|| self.local.read_bytes(offset, self.local.log_end_offset(), 1))?;

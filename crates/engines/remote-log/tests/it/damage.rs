@@ -34,6 +34,17 @@ async fn missing_or_short_object_is_named_and_read_again_after_its_repair() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn failed_comparison_is_not_reported_as_a_failed_read() {
+    let (fixture, _) = fixture().await;
+    let (reader, key) = (fixture.reader(1 << 19), key_of(&fixture, ".rsm-manifest"));
+    fixture.store.remove(&key).unwrap();
+    let segment = fixture.tier.find(Offset::ZERO).unwrap();
+    let compared = reader.remote.local_and_stored_header(&fixture.tier, segment, Offset::ZERO).await;
+    assert!(compared.unwrap_err().to_string().contains(&key));
+    assert!(reader.remote.damages().is_empty());
+}
+
 /// Flips bits in every header of the log, in its records, and everywhere in the indexes. A reader starts at each batch.
 #[tokio::test(start_paused = true)]
 async fn flipped_bit_never_changes_or_skips_records() {
