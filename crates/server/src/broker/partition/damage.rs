@@ -31,21 +31,31 @@ impl PartitionHandle {
             self.verify(offset, budget.room().min(max_bytes))?;
         }
         let mut read = self.read(offset, ReadLimit::LogEnd, max_bytes, budget)?;
-        if read.records.found_bytes == 0
-            && offset < self.view.log_end_offset()
-            && let Some(batch) = self.view.cover_trailing_gap(offset)?
-        {
-            let size_bytes = batch.len();
-            budget.found_bytes += size_bytes;
-            read.records =
-                ReadPlan { part: Some(ReadPart::Memory(batch)), size_bytes, ..ReadPlan::default() };
-        }
+        self.cover_trailing_gap(offset, &mut read.records, budget)?;
         if read.records.size_bytes > 0 {
             let mut sent = self.sent_offsets.lock();
             sent.retain(|(known, _)| *known != follower);
             sent.push((follower, offset));
         }
         Ok(read)
+    }
+
+    /// Gives a follower an empty batch if its read from `offset` has found no `records`, although the log ends later.
+    pub(super) fn cover_trailing_gap(
+        &self,
+        offset: Offset,
+        records: &mut ReadPlan,
+        budget: &mut ReadBudget,
+    ) -> Result<(), StorageError> {
+        if records.found_bytes == 0
+            && offset < self.view.log_end_offset()
+            && let Some(batch) = self.view.cover_trailing_gap(offset)?
+        {
+            let size_bytes = batch.len();
+            budget.found_bytes += size_bytes;
+            *records = ReadPlan { part: Some(ReadPart::Memory(batch)), size_bytes, ..ReadPlan::default() };
+        }
+        Ok(())
     }
 
     /// Verifies about `max_bytes` of local batches from `offset` on, whatever their age. Later reads end before the

@@ -68,8 +68,9 @@ impl PartitionHandle {
             records = read(Offset::MAX)?;
         }
         budget.found_bytes += records.found_bytes;
+        self.cover_trailing_gap(offset, &mut records, budget)?;
         // More records cannot extend this read, so the response need not wait for its minimum size.
-        budget.is_urgent |= records.found_bytes > 0;
+        budget.is_urgent |= records.found_bytes > 0 || records.size_bytes > 0;
         Ok(Read { records, ..offsets })
     }
 

@@ -323,6 +323,24 @@ async fn follower_that_ends_inside_a_range_that_the_leader_has_given_up_keeps_it
     assert!(disk.files().iter().any(|(path, ..)| path.extension().is_some_and(|it| it == "damaged")));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_kinds_of_follower_get_an_empty_batch_for_a_gap_at_the_end_of_the_log() {
+    let config = LogConfig { segment_bytes: built().len() as u32, ..LogConfig::default() };
+    let mut log = log_dir(&SimDisk::new()).create_log(&name(), Uuid::ONE, config, Millis(1)).unwrap();
+    for offset in [0, 5] {
+        log.append_as_follower(vec![stamped(offset, 0)], Millis(1)).unwrap();
+    }
+    log.truncate_to(Offset(5), Millis(1)).unwrap();
+    assert_eq!(log.log_end_offset(), Offset(5));
+    let (handle, budget) = (handle_of(log).await, &mut ReadBudget::new(1, 1 << 20));
+    let direct = handle.read_for_follower(NodeId(2), Offset(1), 1 << 20, budget);
+    let with_remote_replication = handle.read_below((Offset(1), Offset(5)), 1 << 20, budget);
+    for read in [direct, with_remote_replication] {
+        let header = Batch::parse(&read.unwrap().records.to_bytes().unwrap()).unwrap().header;
+        assert_eq!((header.base_offset..header.next_offset(), header.record_count), (Offset(1)..Offset(5), 0));
+    }
+}
+
 /// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
 fn follow_eight(partition: &mut Partition, epoch: LeaderEpoch) {
     let registration = Registration { leader_epoch: epoch, ..registration(NodeId(2)) };
