@@ -42,10 +42,12 @@ impl<'a, C: Checker> Run<'a, C> {
 
     /// Runs the simulation until `obstacle` returns `None`. Fails with the obstacle if that takes too long.
     pub fn wait(&mut self, obstacle: impl Fn(&World, &mut State<C>) -> Option<String>) -> Result<(), String> {
-        let deadline = self.world.now_ms + WAIT_MS_MAX;
+        let mut deadline = self.world.now_ms + WAIT_MS_MAX;
         loop {
             let Some(obstacle) = obstacle(self.world, &mut self.shared.lock()) else { return Ok(()) };
-            if self.world.now_ms >= deadline {
+            if std::mem::take(&mut self.shared.lock().has_progressed) {
+                deadline = self.world.now_ms + WAIT_MS_MAX;
+            } else if self.world.now_ms >= deadline {
                 return Err(format!("after {WAIT_MS_MAX} ms without faults, {obstacle}"));
             }
             self.advance(50)?;

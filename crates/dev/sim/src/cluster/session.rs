@@ -73,6 +73,8 @@ pub struct State<C> {
     pub running: usize,
     /// The condition that the final audit is waiting to end.
     pub unsettled: Option<String>,
+    /// Whether a finite backlog has become smaller than ever, which restarts the limit of the current wait.
+    pub has_progressed: bool,
     leaders: BTreeMap<Partition, Leader>,
     topic_ids: BTreeMap<&'static str, Uuid>,
 }

@@ -98,8 +98,13 @@ pub async fn query_groups(mut session: Session) {
 pub async fn query_share_groups(mut session: Session) {
     let excusable_at = now() + CATCH_UP_MS;
     for group in QUEUES {
+        let mut lowest_lag = i64::MAX;
         loop {
             let lags = describe_share_offsets(&mut session, group).await;
+            // A single member can need minutes for the records of a busy run.
+            let lag = lags.as_ref().map_or(i64::MAX, |lags| lags.iter().sum());
+            session.state().has_progressed |= lag < lowest_lag;
+            lowest_lag = lowest_lag.min(lag);
             let obstacle = format!("the lags of {group} in {TOPIC} are {lags:?}");
             if lags.is_ok_and(|lags| lags.iter().all(|lag| *lag == 0))
                 || now() > excusable_at && may_be_stuck(&mut session.state())
