@@ -12,6 +12,8 @@ mod rewrite;
 mod source;
 mod transactions;
 
+use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use foldhash::quality::RandomState;
@@ -20,8 +22,10 @@ use ottla_model::{Millis, Offset, ProducerEpoch, ProducerId};
 use ottla_record::Batch;
 
 use crate::config::LogConfig;
-use crate::error::StorageError;
+use crate::disk::OpenMode;
+use crate::error::{IoContext, StorageError};
 use crate::log::Log;
+use crate::names::{self, offset_file};
 use crate::segment::{Segment, holder};
 use crate::view::aborted_between;
 
@@ -98,7 +102,7 @@ struct Rules {
 #[must_use]
 pub struct CleanJob {
     source: Source,
-    dir: std::path::PathBuf,
+    dir: PathBuf,
     config: LogConfig,
     limits: CleanerLimits,
     cleanable: Cleanable,
@@ -112,6 +116,7 @@ pub struct CleanJob {
 #[derive(Debug)]
 pub struct Cleaning {
     source: Source,
+    dir: PathBuf,
     /// As they were when it began.
     segments: Vec<Arc<Segment>>,
     groups: std::vec::IntoIter<Vec<Arc<Segment>>>,
@@ -197,6 +202,7 @@ impl CleanJob {
         Ok(Cleaning {
             groups: group_segments(&inputs, &self.config, self.cleanable.first_uncleanable).into_iter(),
             source: self.source,
+            dir: self.dir,
             segments: self.segments,
             map,
             rules,
@@ -213,6 +219,9 @@ impl Cleaning {
     /// that at most one group exists twice and a failure does not lose finished work.
     pub fn next_group(&mut self, pace: &mut dyn FnMut(u64)) -> Result<Option<CleanedGroup>, StorageError> {
         let Some(sources) = self.groups.next() else { return Ok(None) };
+        let next = &self.segments[holder(&self.segments, sources[sources.len() - 1].base_offset) + 1];
+        let end = next.base_offset;
+        self.sync_snapshot(next)?;
         let mut meter = Meter { stats: self.stats, pace };
         let cleaned = rewrite_group(
             &self.source,
@@ -224,10 +233,20 @@ impl Cleaning {
             &mut meter,
         )?;
         self.stats = CleanStats { segments_after: meter.stats.segments_after + 1, ..meter.stats };
-        let end =
-            self.segments[holder(&self.segments, sources[sources.len() - 1].base_offset) + 1].base_offset;
         let ends_with_gap = !cleaned.next_offset().is_ok_and(|next| next == end);
         Ok(Some(CleanedGroup { sources, cleaned, end, ends_with_gap, generation: self.generation }))
+    }
+
+    /// Syncs the producer snapshot at the base of `next`, if it has one. A recovery from an earlier snapshot would miss
+    /// the markers that the cleaner removes, and their transactions would stay open for ever.
+    fn sync_snapshot(&self, next: &Segment) -> Result<(), StorageError> {
+        let disk = next.log.cache().disk();
+        let path = self.dir.join(offset_file(next.base_offset, names::SNAPSHOT));
+        match disk.open(&path, OpenMode::ReadWrite) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            file => file.and_then(|file| file.sync()).during("sync", || path.clone())?,
+        }
+        disk.sync_dir(&self.dir).during("sync", || self.dir.clone())
     }
 }
 

@@ -223,9 +223,14 @@ fn transaction_that_was_open_at_the_recovery_point_stays_ended_after_its_marker_
     append(&mut log, producer_batch(8, 0, 0, 2, true));
     fill(&mut log);
 
-    let mut log = load_dir(&open_dir(disk.kill(), DIR), &settings()).logs.pop().unwrap();
-    log.set_high_watermark(log.log_end_offset());
-    assert_eq!(log.view().last_stable_offset(), still_open);
+    // As with `fsync`, the batches are durable, but the snapshots have had no checkpoint.
+    let synced = log.sync_job(SyncKind::Commit).unwrap().run();
+    log.complete_sync(synced).unwrap();
+    for (disk, crash) in [(disk.crash(CrashImage::LoseUnsynced), "power failure"), (disk.kill(), "kill")] {
+        let mut log = load_dir(&open_dir(disk, DIR), &settings()).logs.pop().unwrap();
+        log.set_high_watermark(log.log_end_offset());
+        assert_eq!(log.view().last_stable_offset(), still_open, "{crash}");
+    }
 }
 
 #[test]

@@ -337,7 +337,10 @@ async fn both_kinds_of_follower_get_an_empty_batch_for_a_gap_at_the_end_of_the_l
     let with_remote_replication = handle.read_below((Offset(1), Offset(5)), 1 << 20, budget);
     for read in [direct, with_remote_replication] {
         let header = Batch::parse(&read.unwrap().records.to_bytes().unwrap()).unwrap().header;
-        assert_eq!((header.base_offset..header.next_offset(), header.record_count), (Offset(1)..Offset(5), 0));
+        assert_eq!(
+            (header.base_offset..header.next_offset(), header.record_count),
+            (Offset(1)..Offset(5), 0)
+        );
     }
 }
 
