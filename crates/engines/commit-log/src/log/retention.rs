@@ -299,9 +299,10 @@ impl Log {
     /// Renames a segment's files to `.deleted` and schedules their removal.
     pub(super) fn schedule_removal(&mut self, segment: Arc<Segment>) -> Result<(), StorageError> {
         // The new names may replace the files of an earlier segment with this base offset. Pending responses must not
-        // reopen them.
-        let replaced = self.deleted.iter().filter(|(_, old)| old.base_offset == segment.base_offset);
-        replaced.flat_map(|(_, old)| old.handles()).for_each(|handle| handle.forget());
+        // reopen them, and their removal would be that of the new files, before the delay is over.
+        for (_, old) in self.deleted.extract_if(.., |(_, old)| old.base_offset == segment.base_offset) {
+            old.handles().into_iter().for_each(|handle| handle.forget());
+        }
         segment.change_suffix("", names::DELETED)?;
         self.names.changed();
         self.deleted.push((None, segment));

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::Segment;
 use crate::damage::{DamageKind, RepairState};
 use crate::error::{StorageError, is_missing_or_unreadable};
+use crate::names;
 
 /// The state of a transaction index, apart from its own mark of damage.
 #[derive(Debug, Default)]
@@ -80,6 +81,7 @@ impl Segment {
             if is_missing_or_unreadable(&source)
                 && !index.matches_digest().unwrap_or(false)
                 && !index.file().is_removed()
+                && !path.to_string_lossy().ends_with(names::DELETED)
                 // The log's directory may have been renamed for its deletion.
                 && path.parent().is_some_and(|dir| self.log.disk().list(dir).is_ok() && !dir.to_string_lossy().ends_with("-delete"))
             {

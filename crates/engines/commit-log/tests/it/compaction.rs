@@ -456,6 +456,22 @@ fn damage_is_not_taken_for_the_end_of_a_segment() {
 }
 
 #[test]
+fn replaced_segment_stays_for_its_own_delay_if_it_takes_the_names_of_an_earlier_one() {
+    let (disk, dir, mut log) = new_log(&LogConfig { file_delete_delay_ms: 100, ..settings() });
+    let delete_at = |log: &mut Log, now| {
+        log.delete_job(Monotonic(now)).into_iter().for_each(|job| job.run().unwrap());
+        Vec::from_iter(file_names(&disk).into_iter().filter(|name| name.ends_with(".log.deleted")))
+    };
+    for now in [0, 50] {
+        (0..30).for_each(|_| _ = append(&mut log, keyed("k", Some("x"), Codec::None)));
+        clean(&dir, &mut log, CleanerLimits::default(), NOW).unwrap();
+        delete_at(&mut log, now);
+    }
+    assert!(delete_at(&mut log, 100).iter().any(|name| name.ends_with("00000000000000000000.log.deleted")));
+    assert!(delete_at(&mut log, 150).is_empty());
+}
+
+#[test]
 fn a_crash_while_cleaning_loses_no_key() {
     let run = |disk: &SimDisk, expected: &mut Option<Vec<Batch>>| -> Result<(), StorageError> {
         let dir = LogDir::open(context(disk.clone()), DIR)
