@@ -105,6 +105,16 @@ impl EpochCache {
         self.entries[..begun].last().map(|entry| entry.epoch)
     }
 
+    /// Returns whether another replica's batch belongs to this log's history.
+    ///
+    /// It also does if its epoch begins later here, because a leader writes each offset once. An entry begins too late
+    /// if it was recovered while the epoch's first batch was damaged.
+    pub fn is_own(&self, header: &BatchHeader) -> bool {
+        let (epoch, offset) = (header.leader_epoch, header.last_offset());
+        self.epoch_of(offset).unwrap_or(LeaderEpoch::NONE) == epoch
+            || self.entries.iter().any(|entry| entry.epoch == epoch && entry.start_offset > offset)
+    }
+
     /// Returns whether a batch has another leader epoch than the one recorded for its offsets.
     pub fn contradicts(&self, header: &BatchHeader) -> bool {
         header.leader_epoch != LeaderEpoch::NONE
@@ -180,6 +190,18 @@ mod tests {
     fn offsets_without_an_epoch_end_no_earlier_epoch() {
         let end = cache(&[(-1, 0), (6, 80)]).end_offset_for(LeaderEpoch(5), Offset(90));
         assert_eq!(end, Some((LeaderEpoch(5), Offset(80))));
+    }
+
+    #[test]
+    fn batch_is_own_unless_its_epoch_is_unknown_or_has_ended() {
+        let is_own = |(epoch, offset)| {
+            let builder = ottla_record::BatchBuilder::default().base_offset(Offset(offset));
+            let mut builder = builder.leader_epoch(LeaderEpoch(epoch));
+            builder.append(ottla_model::Millis(1), None, None);
+            cache(&[(0, 1), (2, 10)]).is_own(&BatchHeader::parse(&builder.build()).unwrap())
+        };
+        assert_eq!([(0, 0), (0, 9), (2, 9), (2, 10)].map(is_own), [true; 4]);
+        assert_eq!([(0, 10), (1, 9), (3, 10)].map(is_own), [false; 3]);
     }
 
     #[test]

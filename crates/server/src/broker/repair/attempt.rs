@@ -507,17 +507,13 @@ impl<'a> Attempt<'a> {
                 {
                     batches.drain(..batches.partition_point(|(batch, _)| batch.offsets.end <= offset));
                     let Some((batch, content)) = batches.front() else { break };
-                    let local_epoch =
-                        epochs.epoch_of(batch.header.last_offset()).unwrap_or(LeaderEpoch::NONE);
+                    let has_local_epoch = epochs.is_own(&batch.header);
                     #[cfg(feature = "planted-bugs")]
-                    let local_epoch = match self.has_bug(super::RepairBug::AcceptDiverged) {
-                        true => batch.header.leader_epoch,
-                        false => local_epoch,
-                    };
+                    let has_local_epoch = has_local_epoch || self.has_bug(super::RepairBug::AcceptDiverged);
                     let offered = Offered {
                         offsets: batch.offsets.clone(),
                         content: *content,
-                        has_local_epoch: batch.header.leader_epoch == local_epoch,
+                        has_local_epoch,
                         is_stored_next: rule == Rule::Same && target.is_stored_next(batch)?,
                     };
                     if fill.apply(Reply::Batch(offered)) {
