@@ -324,6 +324,15 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok(())
     }
 
+    /// Writes the file's last entry again, so that the next sync stores it even if an earlier one has failed.
+    pub(crate) fn write_last_again(&self) -> io::Result<()> {
+        let _writing = self.writing.lock();
+        let mut state = self.state.write();
+        let Some(last) = state.flushed.checked_sub(1) else { return Ok(()) };
+        state.unsynced = true;
+        self.file.get()?.write_all_at(&self.read_bytes(last, 1)?, (last * E::BYTES) as u64)
+    }
+
     /// Whether all entries are in the file, durably.
     pub(crate) fn is_flushed(&self) -> bool {
         let state = self.state.read();

@@ -323,6 +323,12 @@ impl Loader {
     ) -> Result<IndexBuilder, StorageError> {
         let segment = &self.segments[at].clone();
         let indexed = kept.reset(segment, self.config.index_interval_bytes)?;
+        if !self.options.trust.is_cache_kept {
+            // One kept entry can be younger than the last checkpoint, because it names the batch with the greatest
+            // timestamp so far.
+            let index = &segment.time_index;
+            unless_disk_full(index.write_last_again().during("write", || index.file().path()))?;
+        }
         let mut recovered = Recovered { indexed, producers, aborted: Vec::new(), is_dense: true };
         (self.gap_before_last, self.last_gap) = (None, None);
         match self.untorn_end(at) {

@@ -1,7 +1,7 @@
 //! A power failure soon after a truncation or a kill.
 
-use ottla_commit_log::disk::{CrashImage, SimDamage};
-use ottla_commit_log::{AppendOrigin, SimDisk};
+use ottla_commit_log::disk::{CrashImage, SimDamage, SimFault};
+use ottla_commit_log::{AppendOrigin, LogConfig, SimDisk, SyncKind};
 use ottla_model::Offset;
 use ottla_record::control::TransactionResult;
 
@@ -76,4 +76,24 @@ fn abort_marker_that_a_kill_has_left_in_the_page_cache_still_needs_a_sync() {
     assert!(log.has_unsynced_abort());
     checkpoint(&dir, &mut log);
     assert!(!log.has_unsynced_abort());
+}
+
+#[test]
+fn time_index_entry_is_stored_after_a_restart_although_its_sync_has_failed() {
+    const INDEX: &str = "00000000000000000000.timeindex";
+    let config = LogConfig { index_interval_bytes: 100, ..config() };
+    let (disk, dir, mut log) = new_log(&config);
+    append(&mut log, batch(1, 1, NOW.0 + 5));
+    checkpoint(&dir, &mut log);
+    (0..3).for_each(|_| _ = append(&mut log, batch(1, 100, NOW.0)));
+    disk.aim_at(&path_of(INDEX));
+    disk.inject(SimFault::FailSync(0));
+    let failed = log.sync_job(SyncKind::Checkpoint).unwrap().run();
+    log.complete_sync(failed).unwrap_err();
+
+    let disk = disk.kill();
+    let dir = open_dir(disk.clone(), DIR);
+    checkpoint(&dir, &mut load_dir(&dir, &config).logs[0]);
+    let entry = [&(NOW.0 + 5).to_be_bytes()[..], &[0; 4]].concat();
+    assert_eq!(read(&disk.crash(CrashImage::LoseUnsynced), INDEX), entry);
 }
