@@ -4,7 +4,7 @@ mod assignments;
 mod checkpoints;
 mod cleaner;
 mod maintenance;
-pub(crate) mod moves;
+pub mod moves;
 mod paced_syncs;
 mod removal;
 pub(crate) mod requested;

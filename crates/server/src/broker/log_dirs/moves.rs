@@ -487,7 +487,11 @@ pub fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveErr
         let read = handle.read_checked(from..Offset::MAX).read(CHUNK_BYTES).map_err(ReadError::from);
         // A read that overlaps a truncation may return a mix of old and new data.
         if generation() == known && from >= view.local_start_offset() {
-            break (from, read?.unwrap_or_default());
+            let bytes = match read?.filter(|bytes| !bytes.is_empty()) {
+                None => handle.batch_for_trailing_gap(from)?,
+                bytes => bytes,
+            };
+            break (from, bytes.unwrap_or_default());
         }
     };
     let mut batches = Vec::new();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_commit_log::{
     Loss, ReadError, ReadLimit, ReadPart, ReadPlan, Repair, RepairState, Rewritten, StorageError,
 };
@@ -40,6 +41,11 @@ impl PartitionHandle {
         Ok(read)
     }
 
+    /// Returns an empty batch from `offset` on, if no batch follows although the log ends later.
+    pub fn batch_for_trailing_gap(&self, offset: Offset) -> Result<Option<Bytes>, StorageError> {
+        if offset < self.view.log_end_offset() { self.view.cover_trailing_gap(offset) } else { Ok(None) }
+    }
+
     /// Gives a follower an empty batch if its read from `offset` has found no `records`, although the log ends later.
     pub(super) fn cover_trailing_gap(
         &self,
@@ -48,8 +54,7 @@ impl PartitionHandle {
         budget: &mut ReadBudget,
     ) -> Result<(), StorageError> {
         if records.found_bytes == 0
-            && offset < self.view.log_end_offset()
-            && let Some(batch) = self.view.cover_trailing_gap(offset)?
+            && let Some(batch) = self.batch_for_trailing_gap(offset)?
         {
             let size_bytes = batch.len();
             budget.found_bytes += size_bytes;

@@ -21,6 +21,7 @@ use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::validate::{ProduceRules, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch, validate};
 use ottla_replication::{AlterIsr, EpochEnd, Registration};
+use ottla_server::broker::log_dirs::moves;
 use ottla_server::broker::partition::{
     Acks, AppendOutcome, Completion, Correction, DirSync, Durability, IsrChangeSink, Partition,
     PartitionHandle, ProduceTicket, ReadBudget, ReplicaContext, Replicated, Shard, ShardState, Slot,
@@ -324,7 +325,7 @@ async fn follower_that_ends_inside_a_range_that_the_leader_has_given_up_keeps_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_kinds_of_follower_get_an_empty_batch_for_a_gap_at_the_end_of_the_log() {
+async fn followers_and_moves_get_an_empty_batch_for_a_gap_at_the_end_of_the_log() {
     let config = LogConfig { segment_bytes: built().len() as u32, ..LogConfig::default() };
     let mut log = log_dir(&SimDisk::new()).create_log(&name(), Uuid::ONE, config, Millis(1)).unwrap();
     for offset in [0, 5] {
@@ -342,6 +343,10 @@ async fn both_kinds_of_follower_get_an_empty_batch_for_a_gap_at_the_end_of_the_l
             (Offset(1)..Offset(5), 0)
         );
     }
+    let target = log_dir(&SimDisk::new());
+    let mut future = target.create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
+    tokio::task::block_in_place(|| while moves::copy(&handle, &mut future).unwrap() > 0 {});
+    assert_eq!(future.log_end_offset(), Offset(5));
 }
 
 /// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
