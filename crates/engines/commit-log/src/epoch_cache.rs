@@ -107,12 +107,12 @@ impl EpochCache {
 
     /// Returns whether another replica's batch belongs to this log's history.
     ///
-    /// It also does if its epoch begins later here, because a leader writes each offset once. An entry begins too late
-    /// if it was recovered while the epoch's first batch was damaged.
+    /// It also does if its epoch is the next one to begin here, because a leader writes each offset once. An entry
+    /// begins too late if it was recovered while the epoch's first batch was damaged.
     pub fn is_own(&self, header: &BatchHeader) -> bool {
         let (epoch, offset) = (header.leader_epoch, header.last_offset());
         self.epoch_of(offset).unwrap_or(LeaderEpoch::NONE) == epoch
-            || self.entries.iter().any(|entry| entry.epoch == epoch && entry.start_offset > offset)
+            || self.entries.iter().find(|it| it.start_offset > offset).is_some_and(|it| it.epoch == epoch)
     }
 
     /// Returns whether a batch has another leader epoch than the one recorded for its offsets.
@@ -201,7 +201,7 @@ mod tests {
             cache(&[(0, 1), (2, 10)]).is_own(&BatchHeader::parse(&builder.build()).unwrap())
         };
         assert_eq!([(0, 0), (0, 9), (2, 9), (2, 10)].map(is_own), [true; 4]);
-        assert_eq!([(0, 10), (1, 9), (3, 10)].map(is_own), [false; 3]);
+        assert_eq!([(0, 10), (1, 9), (2, 0), (3, 10)].map(is_own), [false; 4]);
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub enum Reply {
 pub struct Offered {
     pub offsets: Range<Offset>,
     pub content: Content,
-    /// Whether its leader epoch is the one that the local log has for its offsets, or for later ones.
+    /// Whether its leader epoch is the one that the local log has for its offsets, or the next one.
     pub has_local_epoch: bool,
     /// For [`Rule::Same`], whether it is the next batch of the damaged bytes.
     pub is_stored_next: bool,

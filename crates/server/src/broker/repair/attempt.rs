@@ -492,6 +492,8 @@ impl<'a> Attempt<'a> {
         let mut fill = Fill::new(rule, offsets, sources, view.log_start_offset(), confirmed);
         let (epochs, mut hasher, mut unread) =
             (view.epochs(), DefaultHasher::new(), BTreeMap::<Source, Batches>::new());
+        // Once a batch has shown that an epoch began earlier than recorded, one of the previous epoch has diverged.
+        let mut lowest_epoch = LeaderEpoch::NONE;
         self.sources.read_bytes = READ_BYTES_MIN;
         if let Target::Repair(repair, _) | Target::Refresh(repair) = &mut target {
             repair.discard();
@@ -507,7 +509,8 @@ impl<'a> Attempt<'a> {
                 {
                     batches.drain(..batches.partition_point(|(batch, _)| batch.offsets.end <= offset));
                     let Some((batch, content)) = batches.front() else { break };
-                    let has_local_epoch = epochs.is_own(&batch.header);
+                    let epoch = batch.header.leader_epoch;
+                    let has_local_epoch = epochs.is_own(&batch.header) && epoch >= lowest_epoch;
                     #[cfg(feature = "planted-bugs")]
                     let has_local_epoch = has_local_epoch || self.has_bug(super::RepairBug::AcceptDiverged);
                     let offered = Offered {
@@ -519,6 +522,7 @@ impl<'a> Attempt<'a> {
                     if fill.apply(Reply::Batch(offered)) {
                         (batch.offsets.start.0, batch.header.crc).hash(&mut hasher);
                         target.add(batch)?;
+                        lowest_epoch = if epochs.contradicts(&batch.header) { epoch } else { lowest_epoch };
                     }
                 }
                 Ok::<_, StorageError>(())
