@@ -77,11 +77,14 @@ impl Segment {
     pub(crate) fn in_txn_index<T>(&self, read: io::Result<T>) -> Result<T, StorageError> {
         read.map_err(|source| {
             let (index, path) = (&self.txn_index, self.txn_index.file().path());
+            if is_missing_or_unreadable(&source) && path.to_string_lossy().ends_with(names::DELETED) {
+                // The log no longer needs the file, so it counts as removed.
+                return StorageError::Io { action: "search", path, source: io::ErrorKind::NotFound.into() };
+            }
             // A truncation can also cause the error. The second read excludes one.
             if is_missing_or_unreadable(&source)
                 && !index.matches_digest().unwrap_or(false)
                 && !index.file().is_removed()
-                && !path.to_string_lossy().ends_with(names::DELETED)
                 // The log's directory may have been renamed for its deletion.
                 && path.parent().is_some_and(|dir| self.log.disk().list(dir).is_ok() && !dir.to_string_lossy().ends_with("-delete"))
             {
