@@ -77,6 +77,9 @@ async fn carry_out(
     let unlisted = unlisted.map(|(segment, _)| segment);
     match evidence.decide() {
         Recovery::Serve => {}
+        Recovery::Wait if let Some(TierError::Damaged(cause)) = &failure => {
+            return Err(TierError::Damaged(format!("its log cannot be compared with the tier: {cause}")));
+        }
         Recovery::Wait if evidence.log == LogState::Lost && evidence.catalog == Relation::Empty => {
             return Err(TierError::LostLog);
         }
