@@ -102,7 +102,8 @@ pub async fn query_share_groups(mut session: Session) {
         loop {
             let lags = describe_share_offsets(&mut session, group).await;
             // A single member can need minutes for the records of a busy run.
-            let lag = lags.as_ref().map_or(i64::MAX, |lags| lags.iter().sum());
+            let known = lags.as_ref().ok().filter(|lags| lags.iter().all(|lag| *lag >= 0));
+            let lag = known.map_or(i64::MAX, |lags| lags.iter().sum());
             session.state().has_progressed |= lag < lowest_lag;
             lowest_lag = lowest_lag.min(lag);
             let obstacle = format!("the lags of {group} in {TOPIC} are {lags:?}");
