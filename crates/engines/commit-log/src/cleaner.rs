@@ -12,7 +12,6 @@ mod rewrite;
 mod source;
 mod transactions;
 
-use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,9 +22,10 @@ use ottla_record::Batch;
 
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
 use crate::log::Log;
 use crate::names::{self, offset_file};
+use crate::producer_state::decode_snapshot;
 use crate::segment::{Segment, holder};
 use crate::view::aborted_between;
 
@@ -137,6 +137,9 @@ pub struct CleanedGroup {
     end: Offset,
     /// Whether the records before `end` are gone, so that the gap would pass for damage.
     ends_with_gap: bool,
+    /// Whether the producer snapshot at `end` is durable.
+    has_snapshot: bool,
+    now: Millis,
     generation: u64,
 }
 
@@ -221,7 +224,7 @@ impl Cleaning {
         let Some(sources) = self.groups.next() else { return Ok(None) };
         let next = &self.segments[holder(&self.segments, sources[sources.len() - 1].base_offset) + 1];
         let end = next.base_offset;
-        self.sync_snapshot(next)?;
+        let has_snapshot = self.sync_snapshot(next)?;
         let mut meter = Meter { stats: self.stats, pace };
         let cleaned = rewrite_group(
             &self.source,
@@ -234,19 +237,29 @@ impl Cleaning {
         )?;
         self.stats = CleanStats { segments_after: meter.stats.segments_after + 1, ..meter.stats };
         let ends_with_gap = !cleaned.next_offset().is_ok_and(|next| next == end);
-        Ok(Some(CleanedGroup { sources, cleaned, end, ends_with_gap, generation: self.generation }))
+        let (now, generation) = (self.rules.now, self.generation);
+        Ok(Some(CleanedGroup { sources, cleaned, end, ends_with_gap, has_snapshot, now, generation }))
     }
 
-    /// Syncs the producer snapshot at the base of `next`, if it has one. A recovery from an earlier snapshot would miss
-    /// the markers that the cleaner removes, and their transactions would stay open for ever.
-    fn sync_snapshot(&self, next: &Segment) -> Result<(), StorageError> {
+    /// Syncs the producer snapshot at the base of `next`, and returns whether there is a valid one. A recovery from an
+    /// earlier snapshot would miss the markers that the cleaner removes, and their transactions would stay open.
+    fn sync_snapshot(&self, next: &Segment) -> Result<bool, StorageError> {
         let disk = next.log.cache().disk();
         let path = self.dir.join(offset_file(next.base_offset, names::SNAPSHOT));
-        match disk.open(&path, OpenMode::ReadWrite) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            file => file.and_then(|file| file.sync()).during("sync", || path.clone())?,
+        let read = disk.open(&path, OpenMode::ReadWrite).and_then(|file| {
+            let mut bytes = vec![0; file.len()? as usize];
+            file.read_exact_at(&mut bytes, 0).map(|()| (file, bytes))
+        });
+        let (file, bytes) = match read {
+            Err(error) if is_missing_or_unreadable(&error) => return Ok(false),
+            read => read.during("read", || path.clone())?,
+        };
+        if decode_snapshot(&bytes).is_err() {
+            return Ok(false);
         }
-        disk.sync_dir(&self.dir).during("sync", || self.dir.clone())
+        // After a failed sync of an earlier process, the pages would count as written.
+        file.write_all_at(&bytes, 0).and_then(|()| file.sync()).during("sync", || path)?;
+        disk.sync_dir(&self.dir).during("sync", || self.dir.clone()).map(|()| true)
     }
 }
 
@@ -366,7 +379,7 @@ impl Log {
     /// since the cleaning began, is no longer compacted, or lost some of the sources to retention (their records must
     /// not reappear). The caller then abandons the cleaning; groups that were swapped in earlier stay.
     pub fn put_cleaned(&mut self, group: CleanedGroup) -> Result<bool, StorageError> {
-        let CleanedGroup { sources, cleaned, end, ends_with_gap, generation } = group;
+        let CleanedGroup { sources, cleaned, end, ends_with_gap, has_snapshot, now, generation } = group;
         let is_there = |source| self.segments().iter().any(|segment| Arc::ptr_eq(segment, source));
         let left = sources.iter().filter(|source| is_there(source)).count();
         let is_wanted =
@@ -375,6 +388,9 @@ impl Log {
         let is_replaceable = sources.iter().all(|source| source.base_offset < journalled_from);
         let is_valid = is_wanted && is_replaceable && (left == 0 || left == sources.len());
         if is_valid && left > 0 {
+            if !has_snapshot {
+                self.keep_snapshot(end, now).inspect_err(|_| _ = cleaned.remove_files())?;
+            }
             self.integrity.state.lock().gaps.raise_compacted_end(end);
             // The cleaner offset is stored only after the last group.
             if ends_with_gap && self.cleaner_offset() < end {

@@ -143,11 +143,12 @@ impl Log {
         })
     }
 
-    /// Makes sure that a valid producer snapshot at `offset` is durable, before the segments below it are deleted.
+    /// Makes sure that a valid producer snapshot at `offset` is durable, before the segments below it are deleted or
+    /// compacted.
     ///
     /// A crash or a full disk can leave a segment without one. Recovery would then take a transaction that began in the
     /// tier to begin at `offset`, and if that is aborted, its earlier records would be read as committed.
-    pub(super) fn keep_snapshot(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+    pub(crate) fn keep_snapshot(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         let bytes = SnapshotSource::of(self, offset, now).read()?;
         let (disk, path) =
             (self.dir.context.files.disk(), self.path.join(offset_file(offset, names::SNAPSHOT)));

@@ -203,6 +203,15 @@ fn aborted_data_goes_and_markers_follow() {
 
 #[test]
 fn transaction_that_was_open_at_the_recovery_point_stays_ended_after_its_marker_is_removed() {
+    crash_after_the_removal_of_a_marker(false);
+}
+
+#[test]
+fn cleaner_rebuilds_a_missing_snapshot_before_it_removes_a_marker() {
+    crash_after_the_removal_of_a_marker(true);
+}
+
+fn crash_after_the_removal_of_a_marker(loses_snapshots: bool) {
     let (disk, dir, mut log) = new_log(&settings());
     let fill = |log: &mut Log| {
         (0..30).for_each(|n| _ = append(log, keyed(&format!("f{}", n % 3), Some("x"), Codec::None)))
@@ -216,6 +225,11 @@ fn transaction_that_was_open_at_the_recovery_point_stays_ended_after_its_marker_
     append(&mut log, producer_batch(7, 0, 2, 1, false));
     for after_ms in [0, 0, 1000] {
         fill(&mut log);
+        if loses_snapshots {
+            let name =
+                file_names(&disk).into_iter().filter(|name| name.ends_with(".snapshot")).max().unwrap();
+            disk.remove_file(&path_of(&name)).unwrap();
+        }
         clean(&dir, &mut log, CleanerLimits::default(), NOW + after_ms).unwrap();
     }
     assert!(read_all(&log.view(), Offset(0), 1000).iter().all(|batch| !batch.header.is_control()));
