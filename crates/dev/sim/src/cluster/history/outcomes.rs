@@ -144,8 +144,11 @@ impl History {
     fn check_lost_marker(&mut self, loss: &Loss, (offset, outcome): (i64, Outcome), violation: String) {
         let is_guessed =
             self.causes.guessed.iter().any(|(of, it)| *of == loss.partition && it.contains(&offset));
+        // A coordinator that has forgotten a transaction lets the producer's next marker decide it too.
+        let is_forgotten = self.causes.loss_in(&[STATE_TOPIC]).is_some_and(|it| !it.cause.needs_report());
         match (loss.cause, outcome) {
             _ if is_guessed => self.allow(Allowance::AcceptedLoss),
+            (cause, _) if is_forgotten && cause.needs_report() => self.allow(Allowance::LostState),
             (Cause::PowerFailure, Outcome::Committed) | (Cause::AcceptedLoss, _) => {
                 self.fail_unless_lost(&[STATE_TOPIC], violation);
             }
