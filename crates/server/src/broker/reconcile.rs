@@ -537,8 +537,10 @@ impl Reconciler {
         let clean_elections = registration.clean_elections;
         let departure = registration.departures.time(self.broker.node_id);
         let is_added = registration.adding_replicas.contains(&self.broker.node_id);
+        let adding_count =
+            registration.adding_replicas.iter().filter(|id| !registration.is_eligible(**id)).count();
         handle.run_blocking(move |partition| {
-            partition.clean_elections = clean_elections;
+            (partition.clean_elections, partition.adding_count) = (clean_elections, adding_count);
             partition.set_departure(departure, is_added);
             partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());

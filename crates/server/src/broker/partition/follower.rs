@@ -298,7 +298,7 @@ impl Partition {
     /// Truncates the log of a new leader at a lost segment tail, so that it neither replicates nor acknowledges records
     /// across the hole. The only replica keeps its later segments if they may hold acknowledged records.
     pub(super) fn truncate_lost_tail(&mut self, replica_count: usize) {
-        let is_only_copy = replica_count == 1 && self.durability != Durability::Fsync;
+        let is_only_copy = self.is_only_replica(replica_count) && self.durability != Durability::Fsync;
         let Some(offset) = self.log.lost_tail().filter(|_| !is_only_copy) else { return };
         warn!(partition = %self.handle.name, %offset, "truncating at a lost segment tail before becoming leader");
         let now = clock::now();
@@ -306,6 +306,12 @@ impl Partition {
         {
             warn!(partition = %self.handle.name, %error, "cannot truncate the log");
         }
+    }
+
+    /// Returns whether no other of the partition's replicas can have all its records. A reassignment can begin between
+    /// the election of an only replica and the moment at which it begins to lead.
+    fn is_only_replica(&self, replica_count: usize) -> bool {
+        replica_count <= 1 + self.adding_count
     }
 
     /// Forgets the end that the log has lost if a mirror's source or a rebuild from the store supplies its records.
@@ -322,7 +328,8 @@ impl Partition {
     /// An only replica that has replaced a lost log rejects writes, unless unclean elections are allowed. With several
     /// replicas, the election has already accepted that the lost log may have been longer.
     pub(super) fn continue_after_lost_end(&mut self, replica_count: usize) {
-        let continued = match replica_count == 1 && !self.is_unclean && self.log.is_replacement() {
+        let is_only = self.is_only_replica(replica_count);
+        let continued = match is_only && !self.is_unclean && self.log.is_replacement() {
             true => self.log.stop_at_unknown_end(clock::now()),
             false => self.log.continue_after_lost_end(clock::now()),
         };

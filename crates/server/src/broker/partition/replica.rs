@@ -153,6 +153,8 @@ pub struct Partition {
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
+    /// The number of replicas that a reassignment is adding, and that are not yet eligible to lead.
+    pub adding_count: usize,
     pub absence: Absence,
     /// `unclean.leader.election.enable`
     pub(super) is_unclean: bool,
@@ -233,6 +235,7 @@ impl Partition {
             read_only: None,
             is_eligible: false,
             clean_elections: CleanElections::NONE,
+            adding_count: 0,
             absence: Absence::default(),
             is_unclean: false,
             lacks_room: false,

@@ -448,6 +448,22 @@ async fn leader_truncates_a_lost_tail_unless_it_has_the_only_copy_of_acknowledge
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replacement_of_an_only_log_reports_its_loss_although_a_reassignment_has_begun() {
+    for (adding_count, is_lost) in [(1, true), (0, false)] {
+        let (shard, slot) = durable_partition(&SimDisk::new()).await;
+        let found = shard.run(move |state| {
+            let partition = state.partition(slot).unwrap();
+            partition.log.mark_as_replacement(Offset::ZERO).unwrap();
+            partition.adding_count = adding_count;
+            let (replicas, isr) = (vec![NodeId(2), NodeId(1)], vec![NodeId(1)]);
+            partition.apply(&Registration { replicas, isr, ..registration(NodeId(1)) }, Monotonic(1));
+            partition.handle.view().needs_repair()
+        });
+        assert_eq!(found.await, is_lost);
+    }
+}
+
 #[tokio::test]
 async fn read_is_cut_at_the_end_of_any_segment_but_the_last() {
     let config = LogConfig { segment_bytes: built().len() as u32, ..LogConfig::default() };
