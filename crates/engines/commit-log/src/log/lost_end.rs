@@ -136,13 +136,24 @@ impl Loader {
         Ok(found)
     }
 
+    /// Returns whether an only replica ends with stranded batches, and in a transaction. The lost files may have had
+    /// its marker after them.
+    fn may_lack_last_marker(&self) -> bool {
+        let is_stranded = |last: &Arc<Segment>| self.comparison.stranded().any(|it| it == last.base_offset);
+        self.comparison.is_exact
+            && self.options.is_only_replica
+            && self.segments.last().is_some_and(is_stranded)
+            && self.producers.as_ref().is_some_and(|it| !it.open_transactions().is_empty())
+    }
+
     /// Reports a log that ends too early, and returns the offset at which it continues.
     pub(super) fn check_end(
         &mut self,
         partition: &TopicPartition,
         end: Offset,
     ) -> Result<Offset, StorageError> {
-        let known_end = self.known_end().max(end + i64::from(self.journalled().any(|it| it == Offset::MAX)));
+        let may_be_longer = self.journalled().any(|it| it == Offset::MAX) || self.may_lack_last_marker();
+        let known_end = self.known_end().max(end + i64::from(may_be_longer));
         if let Some(listed) = self.listed.as_ref().filter(|_| self.comparison.is_exact) {
             let is_right = self.options.trust.high_watermark == Checksum::Right;
             let committed = if is_right { known_end.min(self.options.high_watermark) } else { Offset::ZERO };

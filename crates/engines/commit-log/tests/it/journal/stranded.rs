@@ -81,6 +81,18 @@ fn entries_of_a_missing_or_empty_segment_are_served_once_the_loss_before_them_is
 }
 
 #[test]
+fn transaction_that_is_open_after_the_entries_may_have_lost_its_marker() {
+    let mut workload = Workload::in_run(Some(Run { id: 1, previous_id: None, has_claim: false }));
+    workload.run(&[Small(0), Checkpoint(0), Maintain(0), Roll(0), Sync(0)]).unwrap();
+    append(&mut workload.logs[0], producer_batch(7, 0, 0, 1, true));
+    workload.run(&[Commit]).unwrap();
+    let disk = workload.disk.crash(CrashImage::LoseUnsynced);
+    disk.remove_file(&path_of(SECOND)).unwrap();
+    let (_dir, log) = start(&disk, 2);
+    assert_eq!(losses(&log), [(1, 2, Proof::OpenEndedLoss), (3, 4, Proof::OpenEndedLoss)]);
+}
+
+#[test]
 fn segment_that_is_restored_after_a_start_gets_its_entries() {
     // The file may also have had some of the entries, or a later write that was synced in it.
     let steps = [&THREE_ENTRIES[..], &[Large(0)]].concat();
