@@ -342,6 +342,7 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
     let findings = session.client.ask_private(id, &request).await.ok_or("no findings")?.findings;
     let mut problems =
         Vec::from_iter(findings.iter().filter(|it| it.is_problem).map(|it| it.message.to_string()));
+    let mut excused = Vec::new();
     if session.has(Part::Tier) {
         let request = DescribeTieringRequest { topics: None, problems_only: true };
         let tiering = session.client.ask_private(id, &request).await.ok_or("nothing on tiering")?;
@@ -359,17 +360,29 @@ async fn read_findings(session: &mut Session, id: i32) -> Result<(), String> {
         let is_excused = |text: &str| {
             may_be_revived || has_deleted(text) && causes.loss_in(&state.plan.topic_names()).is_none()
         };
-        let damages = store.damages.iter().filter(|text| !is_excused(text));
-        problems.extend(store.outage.iter().chain(&backup).chain(damages).map(ToString::to_string));
+        problems.extend(store.outage.iter().chain(&backup).map(ToString::to_string));
+        for text in store.damages.iter().map(ToString::to_string) {
+            if is_excused(&text) { excused.push(text) } else { problems.push(text) }
+        }
         for topic in &tiering.topics {
             let texts = topic
                 .partitions
                 .iter()
                 .map(|it| format!("{}-{}: {:?}", topic.name, it.partition_index, it.problem));
-            problems.extend(texts.filter(|text| !may_be_revived || !text.contains("the store lacks")));
+            for text in texts {
+                let is_excused = may_be_revived && text.contains("the store lacks");
+                if is_excused { excused.push(text) } else { problems.push(text) }
+            }
         }
     }
     let mut state = session.state();
+    // Such a report says nothing about other losses.
+    let is_named = |partition: &Partition| {
+        let mut losses = state.history.causes.losses_of(*partition).filter(|it| it.cause.needs_report());
+        excused.iter().any(|text| names(text, *partition)) && losses.all(|it| it.cause == Cause::LostObject)
+    };
+    let named = Vec::from_iter(state.all_partitions().into_iter().filter(is_named));
+    state.named.extend(named);
     for problem in problems {
         let named = Vec::from_iter(
             state.all_partitions().into_iter().filter(|partition| names(&problem, *partition)),
