@@ -484,11 +484,16 @@ pub fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveErr
             future.restart_after_tier(&start?, now)?;
         }
         let from = future.log_end_offset();
-        let read = handle.read_checked(from..Offset::MAX).read(CHUNK_BYTES).map_err(ReadError::from);
+        // A follower has yet to fetch the records of such a gap, and its copy would not know that.
+        let end = view.unconfirmed_gap().unwrap_or(Offset::MAX);
+        if from >= end {
+            return Ok(0);
+        }
+        let read = handle.read_checked(from..end).read(CHUNK_BYTES).map_err(ReadError::from);
         // A read that overlaps a truncation may return a mix of old and new data.
         if generation() == known && from >= view.local_start_offset() {
             let bytes = match read?.filter(|bytes| !bytes.is_empty()) {
-                None => handle.batch_for_trailing_gap(from)?,
+                None if end == Offset::MAX => handle.batch_for_trailing_gap(from)?,
                 bytes => bytes,
             };
             break (from, bytes.unwrap_or_default());

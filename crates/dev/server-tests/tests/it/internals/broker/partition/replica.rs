@@ -343,10 +343,20 @@ async fn followers_and_moves_get_an_empty_batch_for_a_gap_at_the_end_of_the_log(
             (Offset(1)..Offset(5), 0)
         );
     }
+    assert_eq!(end_of_a_move(&handle), Offset(5));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn move_waits_at_a_gap_that_the_replica_has_yet_to_fetch() {
+    assert_eq!(end_of_a_move(&*handle_of(log_with_a_lost_tail()).await), Offset(1));
+}
+
+/// Returns the offset up to which a move to another log directory copies a log.
+fn end_of_a_move(handle: &PartitionHandle) -> Offset {
     let target = log_dir(&SimDisk::new());
     let mut future = target.create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
-    tokio::task::block_in_place(|| while moves::copy(&handle, &mut future).unwrap() > 0 {});
-    assert_eq!(future.log_end_offset(), Offset(5));
+    tokio::task::block_in_place(|| while moves::copy(handle, &mut future).unwrap() > 0 {});
+    future.log_end_offset()
 }
 
 /// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
