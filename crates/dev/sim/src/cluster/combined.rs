@@ -42,6 +42,8 @@ mod state;
 mod store;
 mod transactions;
 
+use std::cell::RefCell;
+
 use self::faults::Nemesis;
 use self::groups::INITIAL_PARTITIONS;
 pub use self::plan::{Part, Plan, Selection};
@@ -187,8 +189,12 @@ impl Run<'_, Combined> {
         if plan.has(Part::ShareGroups) {
             // The stored start offset moves only with the next write, so the producers continue until it has passed.
             let ends = groups::audit::share_ends(&self.shared.lock());
+            let last = RefCell::new(None);
             self.wait(|_, state| {
-                state.deliveries.start_offset_below(&ends).filter(|_| !groups::audit::may_be_stuck(state))
+                // The obstacle changes only if an awaited start offset has risen.
+                let obstacle = state.deliveries.start_offset_below(&ends);
+                state.has_progressed |= last.replace(obstacle.clone()) != obstacle;
+                obstacle.filter(|_| !groups::audit::may_be_stuck(state))
             })?;
         }
         Ok(())
