@@ -106,6 +106,11 @@ impl History {
         self.records.len()
     }
 
+    /// Returns whether any record has been created for a partition.
+    pub fn has_records(&self, partition: Partition) -> bool {
+        self.records.iter().any(|record| record.content.partition == partition)
+    }
+
     /// Registers a record before it is sent.
     pub fn add(&mut self, content: Content) -> RecordNumber {
         let number = self.records.len();

@@ -192,8 +192,10 @@ impl Combined {
 
     /// Returns whether a partition has had no records, which a broker with a new disk cannot know.
     pub fn may_seem_lost(&self, partition: Partition) -> bool {
-        // The offset that stands for the unknown records counts as committed.
-        self.has_lost_disk && self.history.end(partition) == 0 && self.history.causes.log_end(partition) <= 1
+        // The offset that stands for the unknown records counts as committed. A crash can add a second one.
+        let is_unused = || !partition.topic.starts_with("__") && !self.history.has_records(partition);
+        let end = self.history.causes.log_end(partition);
+        self.has_lost_disk && self.history.end(partition) == 0 && (end <= 1 || end == 2 && is_unused())
     }
 
     /// Records the offsets of a partition whose last copy is gone.
