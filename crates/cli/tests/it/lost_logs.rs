@@ -114,6 +114,19 @@ fn topic_that_allows_unclean_elections_continues_with_a_note_after_its_last_disk
 }
 
 #[test]
+fn only_replica_that_waits_for_an_operator_notes_no_unknown_loss_although_unclean_elections_are_allowed() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    cluster.run("topics create only --assignment 4 --config unclean.leader.election.enable=true");
+    produce(&cluster.bootstrap(), "produce only", "x\n");
+    assert!(cluster.stop(4));
+    start_with_new_disks(&mut cluster, &[4], &[4]);
+    await_problem(&cluster, "accepts no writes");
+    cluster.run("scrub accept-loss only:0 --yes");
+    let health = await_health(&cluster);
+    assert!(health.contains("only-0 lacks the records") && !health.contains("may have lost"), "{health}");
+}
+
+#[test]
 fn disks_that_are_replaced_one_after_another_need_no_command() {
     let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
     for id in BROKERS {

@@ -198,7 +198,7 @@ fn room_for_markers(end: Offset, producers: &ProducerStates) -> Offset {
 }
 
 impl Segment {
-    pub(super) fn has_open_end(&self) -> bool {
+    pub(crate) fn has_open_end(&self) -> bool {
         self.find_damage(|it| it.proof == Proof::OpenEndedLoss).is_some()
     }
 }
@@ -221,15 +221,21 @@ impl Log {
     /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what
     /// followed its end. After an error the log is offline.
     pub fn stop_at_unknown_end(&mut self, now: Millis) -> Result<(), StorageError> {
-        // The lost range already exists. A crash came after it was added, and before the replacement's marker was
-        // removed.
-        if self.check_end_is_known().is_err() {
+        // Such a loss may come from the load, or from an earlier call that a crash has interrupted.
+        if self.check_end_is_known().is_err() && self.has_room_for_markers() {
             return self.forget_lost_end();
         }
         let end = room_for_markers(self.log_end_offset(), &self.producers);
         let end = self.lost_end().map_or(end, |lost| lost.end.max(end));
         self.has_unknown_end = true;
         self.add_lost_range(end, Proof::OpenEndedLoss, now)
+    }
+
+    /// Returns whether the log ends with a lost offset for each open transaction.
+    fn has_room_for_markers(&self) -> bool {
+        let end = self.log_end_offset();
+        let last = self.segments.iter().find_map(|it| it.find_damage(|it| it.offsets.end == end));
+        last.map_or(end, |it| it.offsets.start) + self.producers.open_transactions().len() as i64 <= end
     }
 
     /// Durably continues the log at `end`, after a gap.

@@ -134,6 +134,8 @@ impl LogDir {
 
     /// Creates empty logs in place of lost logs that the listing does not have. Each is given as a partition, its topic
     /// id and an end offset. The offsets below that end are recorded as lost, and later ones may be lost too.
+    ///
+    /// Each is also a replacement, because the load may not trust its entry, and the journal may add later batches.
     pub fn replace_unlisted_logs(
         &self,
         logs: &[(TopicPartition, Uuid, Offset)],
@@ -148,6 +150,7 @@ impl LogDir {
         self.checkpoint_checks()?;
         for (partition, topic_id, end) in logs {
             let path = self.create_dir_of(partition)?;
+            ReplacementMarker { end: Offset::ZERO, reached: *end }.create(self.disk(), &path)?;
             for base_offset in [*end, Offset::ZERO] {
                 Segment::create(&self.shared.context.files, &path, base_offset, now)?;
             }

@@ -108,6 +108,11 @@ impl LogStatus {
         self.integrity.state.lock().replacement.is_some()
     }
 
+    /// Returns whether the log rejects writes, because it has lost an unknown number of offsets.
+    pub fn has_open_ended_loss(&self) -> bool {
+        self.segments.load().iter().any(|segment| segment.has_open_end())
+    }
+
     /// Returns the segments that have damaged ranges.
     pub fn damage(&self) -> Vec<DamagedSegment> {
         let segments = self.segments.load();

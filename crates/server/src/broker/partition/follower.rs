@@ -325,11 +325,13 @@ impl Partition {
 
     /// Keeps a new leader from reusing the offsets of committed records that it has lost.
     ///
-    /// An only replica that has replaced a lost log rejects writes, unless unclean elections are allowed. With several
-    /// replicas, the election has already accepted that the lost log may have been longer.
+    /// An only replica that has replaced a lost log rejects writes, unless unclean elections are allowed and its load
+    /// has not stopped it. With several replicas, the election has already accepted that the lost log may have been
+    /// longer.
     pub(super) fn continue_after_lost_end(&mut self, replica_count: usize) {
         let is_only = self.is_only_replica(replica_count);
-        let continued = match is_only && !self.is_unclean && self.log.is_replacement() {
+        let may_stop = !self.is_unclean || self.log.has_open_ended_loss();
+        let continued = match is_only && may_stop && self.log.is_replacement() {
             true => self.log.stop_at_unknown_end(clock::now()),
             false => self.log.continue_after_lost_end(clock::now()),
         };

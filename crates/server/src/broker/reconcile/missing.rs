@@ -89,8 +89,6 @@ struct Assigned<'a> {
     is_bare: bool,
     /// See [`doubts_end`].
     is_end_doubted: bool,
-    /// Whether a directory of this broker has a listing that is not exact.
-    is_listing_inexact: bool,
 }
 
 /// Returns whether a log continues after what the store or a mirror's source has.
@@ -144,7 +142,6 @@ impl Reconciler {
         let mut lost = LostLogs { by_dir, ..LostLogs::default() };
         let readable = dirs.iter().enumerate().filter_map(|(at, it)| Some((at, it.dir.traces().ok()?)));
         let readable = Vec::from_iter(readable);
-        let is_listing_inexact = readable.iter().any(|(_, it)| !it.once_listed.is_empty());
         for topic in image.topics.iter() {
             for (&index, known) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&node_id)) {
                 let name = TopicPartition::new(topic.name.clone(), index);
@@ -163,14 +160,7 @@ impl Reconciler {
                         let settings = TopicSettings::resolve(layers, image, &topic.name);
                         let is_bare = readable.iter().any(|(_, it)| it.bare.contains(&name));
                         let is_end_doubted = readable.iter().any(|(_, it)| doubts_end(it, &name, known));
-                        let replica = Assigned {
-                            name,
-                            topic_id: topic.id,
-                            known,
-                            is_bare,
-                            is_end_doubted,
-                            is_listing_inexact,
-                        };
+                        let replica = Assigned { name, topic_id: topic.id, known, is_bare, is_end_doubted };
                         self.add_lost_log(&mut lost, replica, &settings, (fate, has_future));
                     }
                 }
@@ -200,7 +190,7 @@ impl Reconciler {
     fn add_lost_log(
         &self,
         lost: &mut LostLogs,
-        Assigned { name, topic_id, known, is_bare, is_end_doubted, is_listing_inexact }: Assigned<'_>,
+        Assigned { name, topic_id, known, is_bare, is_end_doubted }: Assigned<'_>,
         settings: &TopicSettings,
         (fate, has_future): (Fate, bool),
     ) {
@@ -239,9 +229,6 @@ impl Reconciler {
             && !matches!(fate, Fate::Unassigned(_));
         if continues_after_loss {
             if !is_listed {
-                // If the listing is not exact, the load does not trust the new entry, so the log also needs a
-                // replacement marker.
-                substitutes.replacements.extend(is_listing_inexact.then(|| (name.clone(), topic_id)));
                 substitutes.unlisted.push((name, topic_id, reached.max(Offset(1))));
             } else if !is_end_known && !is_bare {
                 // A power failure would explain the loss of unsynced records, but not that of a listed directory.
@@ -325,7 +312,7 @@ impl Reconciler {
     ) {
         let node_id = self.broker.node_id;
         let continues = known.leader == node_id || known.has_leader() && known.was_last_eligible(node_id);
-        if !continues || !handle.view().is_replacement() {
+        if !continues || !handle.view().is_replacement() || handle.view().has_open_ended_loss() {
             return;
         }
         let waits = known.replicas.len() == 1 || self.broker.controller.takes_log_reports();

@@ -175,7 +175,6 @@ fn entries_do_not_end_the_replacement_of_a_lost_log() {
     let (disk, expected) = crashed(&[Small(0), Small(0), Commit]);
     disk.remove_dir(&Path::new(DIR).join("t-0")).unwrap();
     let dir = open(&disk, DIR, 5);
-    dir.create_replacements(&[(tp(), TOPIC_ID)]).unwrap();
     dir.replace_unlisted_logs(&[(tp(), TOPIC_ID, Offset(1))], NOW).unwrap();
     drop((load(&dir).unwrap(), dir));
 
@@ -184,6 +183,28 @@ fn entries_do_not_end_the_replacement_of_a_lost_log() {
     assert_eq!(read_all(&log, Offset(1), 1 << 20), expected[1..]);
     log.stop_at_unknown_end(NOW).unwrap();
     assert_eq!(try_write(&mut log), None);
+}
+
+#[test]
+fn replacement_whose_entries_end_in_a_transaction_may_have_lost_its_marker() {
+    // The entry begins or ends at the checkpointed high watermark.
+    for (is_transactional, gap_end) in [(true, 1), (true, 2), (false, 1)] {
+        let mut workload = Workload::in_run(Some(Run { id: 1, previous_id: None, has_claim: false }));
+        workload.run(&[Small(0), Checkpoint(0), Maintain(0)]).unwrap();
+        append(&mut workload.logs[0], producer_batch(7, 0, 0, 1, is_transactional));
+        workload.run(&[Commit]).unwrap();
+        let disk = workload.disk.crash(CrashImage::LoseUnsynced);
+        disk.remove_dir(&Path::new(DIR).join("t-0")).unwrap();
+        let dir = open(&disk, DIR, 5);
+        dir.replace_unlisted_logs(&[(tp(), TOPIC_ID, Offset(gap_end))], NOW).unwrap();
+        let mut log = load(&dir).unwrap().remove(0);
+        assert!(log.is_replacement());
+        for _ in 0..2 {
+            log.stop_at_unknown_end(NOW).unwrap();
+            let marker = Vec::from_iter(is_transactional.then_some((2, 3, Proof::OpenEndedLoss)));
+            assert_eq!((&losses(&log)[1..], try_write(&mut log)), (&marker[..], None), "{gap_end}");
+        }
+    }
 }
 
 #[test]
