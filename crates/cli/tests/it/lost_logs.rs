@@ -89,6 +89,32 @@ fn missing_only_replica_rejects_writes_although_little_evidence_is_left() {
 }
 
 #[test]
+fn power_failure_does_not_explain_the_lost_end_of_the_last_eligible_replica_with_fsync() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    assert!(cluster.stop(5) && cluster.stop(4));
+    cluster.configure_brokers("log.journal=off\nreplica.high.watermark.checkpoint.interval.ms=20");
+    start_with_new_disks(&mut cluster, &[], &BROKERS);
+    cluster.run("topics create synced --assignment 4:5 --config acks.durability=fsync");
+    cluster.run("topics create cached --assignment 4:5");
+    assert!(cluster.stop(5));
+    let checkpoint = cluster.path(4, "log").with_file_name("a4/replication-offset-checkpoint");
+    for topic in ["synced", "cached"] {
+        produce(&cluster.bootstrap(), &format!("produce {topic}"), "x\n");
+        until(|| std::fs::read_to_string(&checkpoint).is_ok_and(|it| it.contains(&format!("{topic} 0 1"))));
+    }
+    // The checksum is written after the checkpoint.
+    let checksum = ottla_record::crc::crc32c(&std::fs::read(&checkpoint).unwrap());
+    until(|| {
+        checkpoint.with_file_name(format!(".ottla-sum.replication-offset-checkpoint.{checksum}")).exists()
+    });
+    cluster.kill(&[4]);
+    cluster.shell("rm a4/.ottla-running a4/synced-0/*.log a4/cached-0/*.log");
+    start_with_new_disks(&mut cluster, &[], &BROKERS);
+    until(|| cluster.partition("cached")["leader"].as_i64().is_some_and(|id| id >= 0));
+    await_problem(&cluster, "committed records of synced-0 may be lost with the logs on broker 4");
+}
+
+#[test]
 fn shorter_log_waits_for_an_operator_after_the_last_disk_in_sync_was_replaced() {
     let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
     assert!(cluster.stop(5));

@@ -61,6 +61,8 @@ pub enum OpenDirError {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Disposition {
     Load(LogConfig),
+    /// The replica has synced all records below its high watermark, so a power failure does not explain their loss.
+    LoadSynced(LogConfig),
     /// No other replica can restore the end of the log, so a lost end stays as a gap.
     LoadOnlyReplica {
         config: LogConfig,
@@ -355,6 +357,7 @@ impl LogDir {
         }
         let (config, options) = match choose(partition, topic_id) {
             Disposition::Load(config) => (config, options),
+            Disposition::LoadSynced(config) => (config, LoadOptions { is_fsync: !is_future, ..options }),
             Disposition::LoadOnlyReplica { config, is_fsync } => {
                 (config, LoadOptions { is_only_replica: !is_future, is_fsync, ..options })
             }

@@ -729,9 +729,13 @@ fn disposition(
         let settings = TopicSettings::resolve(layers, image, &partition.topic);
         let has_source = missing::has_source(&partition.topic, &settings);
         let TopicSettings { log: config, durability, .. } = settings;
-        return match registration.is_some_and(|known| known.replicas == [node_id]) && !has_source {
-            true => Disposition::LoadOnlyReplica { config, is_fsync: durability == Durability::Fsync },
-            false => Disposition::Load(config),
+        let is_fsync = durability == Durability::Fsync;
+        return match registration.filter(|_| !has_source) {
+            Some(known) if known.replicas == [node_id] => Disposition::LoadOnlyReplica { config, is_fsync },
+            Some(known) if is_fsync && !known.has_leader() && known.was_last_eligible(node_id) => {
+                Disposition::LoadSynced(config)
+            }
+            _ => Disposition::Load(config),
         };
     }
     match topic.zip(topic_id).filter(|_| registration.is_some_and(|known| known.replicas == [node_id])) {

@@ -105,7 +105,7 @@ pub struct LoadOptions {
     /// An offset up to which the metadata log, which has no recovery point, is known to be synced.
     pub(crate) synced_end: Offset,
     pub(crate) is_only_replica: bool,
-    /// Whether an only replica has synced all records below its high watermark.
+    /// Whether the replica has synced all records below its high watermark.
     pub(crate) is_fsync: bool,
     pub(crate) trust: Trust,
 }
