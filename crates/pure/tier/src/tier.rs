@@ -157,6 +157,10 @@ pub fn complete_epochs(catalog: &[CatalogEntry], log: &LocalLog) -> Option<Vec<E
             break;
         }
         let before = catalog.iter().filter(|it| it.is_readable() && it.segment.contains(from + -1));
+        // Offsets that an operator has given up can lack an epoch. Other segments with those offsets are of a lost log.
+        if before.clone().any(|it| !it.segment.last_epoch().is_some() && log.includes(&it.segment)) {
+            break;
+        }
         let before = before.filter_map(|it| Some((it.segment.epoch_of(from + -1)?, &it.segment)));
         let Some((last, segment)) =
             before.filter(|(epoch, _)| *epoch <= bound).max_by_key(|(epoch, it)| (*epoch, it.id))

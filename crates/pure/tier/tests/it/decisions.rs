@@ -235,6 +235,21 @@ fn lost_epochs_are_recovered_from_the_catalog() {
     assert_eq!(complete_epochs(&catalog, &complete), None);
 }
 
+/// An operator has given up the first offsets while tiering was off, and the old segments were never deleted.
+#[test]
+fn no_epochs_are_recovered_for_offsets_that_the_log_has_copied_without_one() {
+    let log = log(0, &[150, 200], &[(6, 100)]);
+    // The second copy lacks its first epochs only because the log start offset was 100.
+    for (own, is_recovered) in [
+        (segment(0, 100, &[(-1, 0)]), false),
+        (segment(0, 150, &[(6, 100)]), true),
+        (segment(0, 150, &[(-1, 0)]), true),
+    ] {
+        let catalog = finished([segment(0, 100, &[(0, 0)]), own]);
+        assert_eq!(complete_epochs(&catalog, &log).is_some(), is_recovered);
+    }
+}
+
 /// Kafka #14576
 #[test]
 fn catalog_skips_updates_of_unknown_segments_and_states_that_go_back() {
