@@ -157,13 +157,14 @@ impl DeadLetterWriter {
 
     /// Returns when the dead letters are replicated, or cannot be written at all.
     ///
-    /// Does not retry once `is_loaded` is false, because the share-partition's successor writes the same letters.
+    /// Each retry reads from the `current` source, because a move between log directories replaces it. There is no
+    /// retry without one, because the share-partition's successor writes the same letters.
     pub async fn write(
         &self,
         group: &Group,
-        source: &PartitionHandle,
+        mut source: Arc<PartitionHandle>,
         letters: &[DeadLetters],
-        is_loaded: impl Fn() -> bool,
+        current: impl Fn() -> Option<Arc<PartitionHandle>>,
     ) {
         let mut unwritten = VecDeque::new();
         for DeadLetters { offsets, delivery_count, cause } in letters {
@@ -185,7 +186,7 @@ impl DeadLetterWriter {
             let letters = &unwritten.make_contiguous()[..count];
             let written = match topic {
                 "" => Err(Failure::Misconfigured("the group no longer has a dead-letter topic".into())),
-                _ => self.write_batch(group, topic, source, letters, attempt).await,
+                _ => self.write_batch(group, topic, &source, letters, attempt).await,
             };
             let done = match written {
                 Ok(written) => written,
@@ -211,9 +212,8 @@ impl DeadLetterWriter {
                         ));
                     }
                     sleep(pause).await;
-                    if !is_loaded() {
-                        return;
-                    }
+                    let Some(handle) = current() else { return };
+                    source = handle;
                     continue;
                 }
                 Err(reason) => {

@@ -443,8 +443,8 @@ impl LedPartition {
         letters: Vec<DeadLetters>,
     ) -> Vec<DeadLetters> {
         // A failed update closes the share-partition for good, so unwritten letters are not reported as written.
-        let is_loaded = || self.update(|_, _| ()).is_ok();
-        self.services.dead_letters.write(&self.group, &source, &letters, is_loaded).await;
+        let current = || self.update(|_, moment| moment.handle.clone()).ok();
+        self.services.dead_letters.write(&self.group, source, &letters, current).await;
         letters
     }
 }

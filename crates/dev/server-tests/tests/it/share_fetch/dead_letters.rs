@@ -9,7 +9,7 @@ use crate::cluster::within;
 use crate::metrics::{scrape, value};
 use crate::node::{Client, TestNode};
 use crate::requests::transactions::FETCH_BY_NAME;
-use crate::requests::{alter_configs, create_with, fetch_committed, produce_batch};
+use crate::requests::{alter_configs, create_with, fetch_committed, move_to_log_dir, produce_batch};
 
 pub const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 pub const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
@@ -153,6 +153,28 @@ async fn letter_waits_for_a_topic_that_is_missing_or_lacks_its_flag() {
     topic.client.send(&alter_configs(vec![resource(2, "dlq.a", &[(ENABLE.0, 0, Some(ENABLE.1))])]), 1).await;
     topic.await_complete(1).await;
     assert_eq!(read(&mut topic.client, "dlq.a", 0, 1).await.len(), 1);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_letter_is_copied_from_the_log_directory_to_which_its_partition_has_moved() {
+    let dirs = tempfile::TempDir::new().unwrap();
+    let [a, b] = ["a", "b"].map(|name| dirs.path().join(name));
+    let configs = format!("log.dirs={},{}\nlog.segment.delete.delay.ms=0\n", a.display(), b.display());
+    let (node, mut topic) = Topic::start(1, &configs).await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY]).await;
+    topic.produce_to(0, 0..1, 5, Millis(1)).await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    member.acknowledge((0, 0), &[REJECT]).await;
+    let broker = node.running.node.broker();
+    until_async(async || broker.context.notices.all().values().any(|it| it.contains("does not exist"))).await;
+    let (source, target) = if a.join("t-0").exists() { (a, b) } else { (b, a) };
+    topic.client.send(&move_to_log_dir(&["t"], target.to_str().unwrap()), 2).await;
+    let names = || std::fs::read_dir(&source).unwrap().map(|it| it.unwrap().file_name());
+    until_async(async || names().all(|name| !name.as_encoded_bytes().starts_with(b"t-0"))).await;
+    topic.client.send(&create_with("dlq.a", 1, &[ENABLE]), 7).await;
+    assert_eq!(read(&mut topic.client, "dlq.a", 0, 1).await[0].value.as_ref().map(|it| it.len()), Some(5));
     node.running.stop().await;
 }
 
