@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use ottla_metadata::TopicImage;
 use ottla_model::{ErrorCode, NodeId, TopicPartition, Uuid};
+use ottla_runtime::loops;
 use tokio::sync::Notify;
 
 use super::read_gate::ReadGate;
@@ -36,7 +37,11 @@ pub enum TopicRef<'a> {
 impl Partitions {
     /// Returns an empty registry. Must be called inside a runtime.
     pub fn new(node_id: NodeId, image: SharedImage) -> Arc<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
+        // A simulation must not depend on the machine.
+        let cores = match loops::is_inline() {
+            true => 2,
+            false => std::thread::available_parallelism().map_or(1, |cores| cores.get()),
+        };
         let shards = (0..cores * SHARDS_PER_CORE).map(|_| Shard::new()).collect();
         Arc::new(Self {
             reads: ReadGate::new(),
