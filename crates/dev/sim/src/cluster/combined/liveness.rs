@@ -86,7 +86,9 @@ fn must_progress(state: &Combined, partition: Partition, away: &BTreeSet<i32>) -
             && !state.history.causes.has_lost(partition)
     };
     let mut metadata = state.all_partitions().into_iter().filter(|it| it.topic == METADATA_TOPIC);
+    let seems_lost = state.may_seem_lost(partition) && state.history.causes.log_end(partition) > 0;
     is_available(partition, state.plan.min_isr)
+        && !seems_lost
         && (!state.has_feature(partition, Part::Tier)
             || metadata.all(|it| is_available(it, internal_min_isr(&state.plan))))
 }
