@@ -33,6 +33,8 @@ pub struct Environment {
     pub http_runtime: Option<Handle>,
     /// The `-D` options of `KAFKA_OPTS`, which name the JAAS file and the allowed OAuth URLs. The default has none.
     pub system_properties: SystemProperties,
+    /// Replaces the process's limit on file descriptors.
+    pub descriptors_max: Option<usize>,
     /// Replaces the object store that the configs name.
     pub store: Option<Arc<dyn Store>>,
     /// Intercepts requests before they are handled. Set in tests only.
@@ -54,6 +56,7 @@ impl Default for Environment {
             quorum_runtime: None,
             http_runtime: None,
             system_properties: SystemProperties::default(),
+            descriptors_max: None,
             store: None,
             hook: None,
             schemas: None,

@@ -306,7 +306,8 @@ impl Start {
     /// Divides the descriptors and binds all ports. The controller and HTTP ports listen from now on.
     async fn bind_ports(&self, security: &Security) -> Result<(Listeners, Ports), StartError> {
         let Self { environment, config, http_runtime, .. } = self;
-        let mut descriptors = DescriptorShares::of(descriptors_max());
+        let mut descriptors =
+            DescriptorShares::of(environment.descriptors_max.unwrap_or_else(descriptors_max));
         let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
         let service_ports =
             ServicePorts::open(config, security.https(), http_connections_max, http_runtime).await?;

@@ -339,7 +339,10 @@ impl Host {
         }
         let hook = self.planted_bug.map(|planted_bug| tamper::hook(planted_bug, Arc::clone(&self.life)));
         let (network, store) = (self.net.of(self.id), Some(Arc::clone(&self.store)));
-        let environment = Environment { disk, network, store, hook, ..Environment::default() };
+        // The size of the file cache must not depend on the machine.
+        let descriptors_max = Some(20_000);
+        let environment =
+            Environment { disk, network, descriptors_max, store, hook, ..Environment::default() };
         let (config, life) = (self.config.clone(), Arc::clone(&self.life));
         let stopping = Arc::clone(&self.stopping);
         let set = move |now| *lock(&life) = now;
