@@ -174,6 +174,12 @@ async fn waiting_letter_is_copied_from_the_log_directory_to_which_its_partition_
     let names = || std::fs::read_dir(&source).unwrap().map(|it| it.unwrap().file_name());
     until_async(async || names().all(|name| !name.as_encoded_bytes().starts_with(b"t-0"))).await;
     topic.client.send(&create_with("dlq.a", 1, &[ENABLE]), 7).await;
+    // A retry during the move unloads the share-partition, and a fetch loads it again.
+    until_async(async || {
+        member.poll().await;
+        topic.stored().await != (0, 0)
+    })
+    .await;
     assert_eq!(read(&mut topic.client, "dlq.a", 0, 1).await[0].value.as_ref().map(|it| it.len()), Some(5));
     node.running.stop().await;
 }
