@@ -221,7 +221,7 @@ impl Log {
     /// Makes a [replacement](crate::LogStatus::is_replacement) reject writes until an operator has given up what
     /// followed its end. After an error the log is offline.
     pub fn stop_at_unknown_end(&mut self, now: Millis) -> Result<(), StorageError> {
-        // Such a loss may come from the load, or from an earlier call that a crash has interrupted.
+        // The load may have added an open-ended loss already, or an earlier call that a crash has interrupted.
         if self.check_end_is_known().is_err() && self.has_room_for_markers() {
             return self.forget_lost_end();
         }
