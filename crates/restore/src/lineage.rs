@@ -86,7 +86,8 @@ impl Stored {
         let leaders_start = log.epochs.first().map_or(Offset::ZERO, |(_, start)| *start);
         let entry =
             |it: &Arc<RemoteSegment>| CatalogEntry { segment: it.clone(), state: SegmentState::CopyFinished };
-        if let Some(epochs) = complete_epochs(&self.complete.iter().map(entry).collect::<Vec<_>>(), &log) {
+        // The manifest of an incomplete segment still shows that an older one is of a lost log.
+        if let Some(epochs) = complete_epochs(&self.all().map(entry).collect::<Vec<_>>(), &log) {
             log.epochs = epochs;
         }
         let (mut own, replaced): (Vec<_>, Vec<_>) =
@@ -238,6 +239,21 @@ mod tests {
     #[test]
     fn log_start_is_void_if_a_later_leader_has_written_below_it() {
         assert_eq!(shape(&select(&[(&[(3, 0)], 10)], Some((1, 500)), &[(3, 0)])), (0, 10, [1, 0, 0]));
+    }
+
+    /// An operator has given up the first 10 offsets while tiering was off, and the old segment was never deleted.
+    #[test]
+    fn given_up_records_are_not_restored_if_their_replacement_lacks_an_object() {
+        let mut stored = Stored {
+            complete: vec![segment(&[(0, 0)], 10), segment(&[(6, 10)], 20)],
+            incomplete: vec![segment(&[(-1, 0)], 10)],
+            log_start: None,
+        };
+        assert_eq!(shape(&stored.select(epochs(&[(6, 10)]))), (10, 20, [1, 0, 2]));
+
+        // An incomplete copy of the same records hides nothing.
+        stored.incomplete = vec![segment(&[(0, 0)], 10)];
+        assert_eq!(shape(&stored.select(epochs(&[(6, 10)]))), (0, 20, [2, 0, 1]));
     }
 
     #[test]
