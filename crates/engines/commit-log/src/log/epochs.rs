@@ -7,13 +7,13 @@ use ottla_record::BatchHeader;
 
 use super::Log;
 use super::loader::Loader;
-use crate::checkpoint;
-use crate::damage::DamageKind;
+use crate::checkpoint::{self, EpochEntry};
+use crate::damage::{Damage, DamageKind};
 use crate::epoch_cache::EpochCache;
 use crate::error::{StorageError, unless_disk_full};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::scan::Walk;
-use crate::segment::holder;
+use crate::segment::{Segment, holder};
 use crate::text_file::read_lossy;
 
 impl Loader {
@@ -75,6 +75,34 @@ impl Loader {
             }
         }
         Ok(())
+    }
+
+    /// Reads where the last epoch of a damaged range begins, as far as the range's headers are left.
+    pub(super) fn read_damaged_epochs(
+        &mut self,
+        segment: &Segment,
+        damage: &Damage,
+    ) -> Result<(), StorageError> {
+        let mut scan = segment.scan(damage.bytes.start, Walk::Headers)?.until_damage();
+        while scan.position() < damage.bytes.end
+            && let Some(batch) = scan.next()?
+        {
+            let (epoch, start_offset) = (batch.header.leader_epoch, batch.header.base_offset);
+            if damage.offsets.contains(&start_offset) && self.damaged_epoch.is_none_or(|it| it.epoch != epoch)
+            {
+                self.damaged_epoch = Some(EpochEntry { epoch, start_offset });
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the epoch of a recovered batch. It begins in the damage before that batch if a header there agrees.
+    /// With a later start, a diverged batch of the previous epoch would pass for the damaged one.
+    pub(super) fn observe_epoch(&mut self, header: &BatchHeader) {
+        if let Some(first) = self.damaged_epoch.take().filter(|it| it.epoch == header.leader_epoch) {
+            self.epochs.observe(first.epoch, first.start_offset);
+        }
+        self.epochs.observe(header.leader_epoch, header.base_offset);
     }
 
     /// Scans only the segments in which the epoch changes, and each only up to its last epoch.

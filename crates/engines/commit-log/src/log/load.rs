@@ -65,6 +65,7 @@ impl Log {
             snapshots: Vec::new(),
             roll_markers: Vec::new(),
             epochs: EpochCache::default(),
+            damaged_epoch: None,
             epochs_on_disk: None,
             producers: None,
             retry_window_start: Offset::ZERO,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 
 use super::roll_marker::RollMarker;
+use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
 use crate::damage::Findings;
 use crate::damage::known_gaps::KnownGaps;
@@ -41,6 +42,8 @@ pub(crate) struct Loader {
     pub(crate) snapshots: Vec<Offset>,
     pub(crate) roll_markers: Vec<RollMarker>,
     pub(crate) epochs: EpochCache,
+    /// The last epoch that the headers of damaged batches show, until an intact batch confirms or refutes it.
+    pub(crate) damaged_epoch: Option<EpochEntry>,
     /// The contents of `leader-epoch-checkpoint`, or `None` if it is damaged.
     pub(crate) epochs_on_disk: Option<EpochCache>,
     pub(crate) producers: Option<ProducerStates>,

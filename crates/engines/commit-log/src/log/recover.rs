@@ -252,6 +252,7 @@ impl Loader {
                 Step::Damaged(damage)
                     if damage.offsets.start < untorn_end && damage.offsets.end < Offset::MAX =>
                 {
+                    self.read_damaged_epochs(&segment, &damage)?;
                     recovered.indexed.skip(&damage);
                     let mut replayed =
                         Replayed { producers: std::mem::take(recovered.producers), skipped: Vec::new() };
@@ -288,7 +289,7 @@ impl Loader {
             self.last_gap = (!gap.is_empty()).then_some(gap.start);
             self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
         }
-        self.epochs.observe(header.leader_epoch, header.base_offset);
+        self.observe_epoch(header);
         aborted.extend(replay_batch(batch, producers));
         indexed.add(batch);
     }

@@ -477,3 +477,42 @@ fn kept_file_of_a_future_log_is_still_listed_after_its_promotion() {
     let records = Vec::from_iter(dir.kept_files().into_iter().map(|it| it.records));
     assert_eq!(records, [Some((tp(), Offset(1)..Offset(2)))]);
 }
+
+/// Kills a replica before it has stored that epoch 3 begins at offset 21. Flips a bit in each of these `bytes` of the
+/// batch at `offset`, and returns the recovered log.
+fn recover_epoch_past_damage(offset: i64, bytes: &[u64]) -> (LogDir, Log) {
+    let (disk, _dir, mut log) = running(&settings());
+    log.close_segments_below(log.log_end_offset(), NOW).unwrap();
+    log.become_leader(LeaderEpoch(3));
+    for _ in 0..3 {
+        stage(&mut log, batch(1, 3, NOW.0), 3, CLIENT);
+    }
+    log.write_staged().unwrap();
+    let ((path, position), disk) = (place_of(&log, offset), disk.kill());
+    for byte in bytes {
+        disk.damage(&path, SimDamage::Flip { position: position + byte, mask: 2 }).unwrap();
+    }
+    let dir = open_dir(disk, DIR);
+    dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim: true });
+    let log = dir.load_all(1, &|_, _| Disposition::Load(settings()), NOW).unwrap().logs.pop().unwrap();
+    assert_eq!(ranges(&log), [(DamageKind::Batch, offset, offset)]);
+    (dir, log)
+}
+
+#[test]
+fn epoch_begins_at_its_first_batch_although_that_is_damaged() {
+    let (_dir, log) = recover_epoch_past_damage(21, &[63]);
+    let diverged = ottla_record::StampedBatch::restamp(batch(1, 4, NOW.0), Offset(21), LeaderEpoch(2));
+    assert!(!log.epochs().is_own(&Batch::parse(&diverged.to_bytes()).unwrap().header));
+    assert_eq!(log.end_offset_for_epoch(LeaderEpoch(2)), Some((LeaderEpoch(2), Offset(21))));
+}
+
+#[test]
+fn wrong_epoch_of_a_damaged_batch_changes_no_entry() {
+    let (_dir, expected) = recover_epoch_past_damage(22, &[63]);
+    // A flip in byte 12 raises the epoch, and one in byte 15 lowers it.
+    for epoch_byte in [12, 15] {
+        let (_dir, log) = recover_epoch_past_damage(22, &[epoch_byte, 63]);
+        assert_eq!(log.epochs().entries(), expected.epochs().entries());
+    }
+}
