@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_client::RecordRef;
 use ottla_client::consumer::EncodedBatch;
-use ottla_tables::{Envelope, Error as Invalid, Layout};
+use ottla_tables::{Envelope, Error as Invalid, LastRecord, Layout};
 use tracing::warn;
 
 use crate::cluster::ByPartition;
@@ -83,10 +83,9 @@ impl<'a> Converter<'a> {
                         }
                     }
                 }
-                table
-                    .offsets
-                    .positions
-                    .insert(partition, position(record.offset().0 + 1, record.leader_epoch()));
+                let last = LastRecord { offset: record.offset().0, timestamp_ms: record.timestamp().0 };
+                let next = position(last.offset + 1, record.leader_epoch(), Some(last));
+                table.offsets.positions.insert(partition, next);
                 if table.is_full() {
                     table.relieve().await?;
                 }

@@ -22,7 +22,7 @@ use crate::rows::{self, DataFile, Place, StoredRecord};
 use crate::system::blocking;
 
 /// The time that the fetch of one record may take. It may come from tiered storage.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size limit of that record's batch after decompression.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 

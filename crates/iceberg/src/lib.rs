@@ -28,6 +28,7 @@ mod error;
 mod files;
 mod group;
 mod inspect;
+mod last_records;
 mod last_rows;
 mod memory;
 mod monitor;

@@ -4,6 +4,7 @@
 //! connections and fetch buffers, so only a few exist at once, and tables with new records take turns. The table keeps
 //! the position itself, so its consumer can be dropped at any time.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use ottla_client::Consumer;
 use ottla_client::consumer::{self, EncodedBatch};
 use ottla_model::{LeaderEpoch, Offset, TopicPartition};
 use ottla_store::BoxFuture;
-use ottla_tables::{Offsets, Position};
+use ottla_tables::{LastRecord, Offsets, Position};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::cluster::{ByPartition, Cluster, Topic};
@@ -45,6 +46,8 @@ pub struct Reader {
     waiting: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
     turn: Option<Turn>,
     empty_turns: u32,
+    /// The partitions that [`Self::take_unchecked`] has seen.
+    checked: BTreeSet<i32>,
 }
 
 struct Turn {
@@ -106,13 +109,25 @@ impl Reader {
         Ok(polled?)
     }
 
+    /// Returns the last copied record of each partition of which `batches` has this reader's first batch. The caller
+    /// must compare those records with the log, or else drop the reader.
+    pub fn take_unchecked(
+        &mut self,
+        offsets: &Offsets,
+        batches: &[EncodedBatch],
+    ) -> BTreeMap<TopicPartition, LastRecord> {
+        let first =
+            batches.iter().map(EncodedBatch::partition).filter(|it| self.checked.insert(it.partition));
+        first.filter_map(|it| Some((it.clone(), offsets.position(it.partition).last_record?))).collect()
+    }
+
     /// Moves the offsets past all that was polled, which includes markers, aborted records and gaps.
     pub fn advance(&self, offsets: &mut Offsets, ends: Option<&ByPartition>) {
         for (TopicPartition { partition, .. }, at) in self.turn.iter().flat_map(|it| it.consumer.positions())
         {
-            let offset = at.offset.0.min(end_of(ends, partition));
-            if offset > offsets.position(partition).offset {
-                offsets.positions.insert(partition, position(offset, at.leader_epoch));
+            let (offset, before) = (at.offset.0.min(end_of(ends, partition)), offsets.position(partition));
+            if offset > before.offset {
+                offsets.positions.insert(partition, position(offset, at.leader_epoch, before.last_record));
             }
         }
     }
@@ -151,7 +166,7 @@ impl Turn {
         let before = std::mem::replace(&mut self.partitions, wanted.cloned().collect());
         self.consumer.assign(self.partitions.iter().cloned())?;
         for added in self.partitions.iter().filter(|it| before.binary_search(it).is_err()) {
-            let Position { offset, leader_epoch } = offsets.position(added.partition);
+            let Position { offset, leader_epoch, .. } = offsets.position(added.partition);
             let epoch = leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
             self.consumer.seek(added, consumer::Position { offset: Offset(offset), epoch })?;
         }
@@ -170,6 +185,6 @@ pub fn distance(offsets: &Offsets, ends: &ByPartition) -> i64 {
 }
 
 #[inline]
-pub fn position(offset: i64, epoch: LeaderEpoch) -> Position {
-    Position { offset, leader_epoch: Some(epoch.0).filter(|it| *it >= 0) }
+pub fn position(offset: i64, epoch: LeaderEpoch, last_record: Option<LastRecord>) -> Position {
+    Position { offset, leader_epoch: Some(epoch.0).filter(|it| *it >= 0), last_record }
 }

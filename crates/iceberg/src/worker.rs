@@ -16,10 +16,10 @@ use crate::context::{Context, Until};
 use crate::convert::Converter;
 use crate::error::{Error, Result};
 use crate::open::open;
-use crate::position;
 use crate::reader::{Reader, TICK, distance, end_of};
 use crate::system::{Retries, Warned};
 use crate::table::Table;
+use crate::{last_records, position};
 
 /// How long a topic must be absent from the metadata to count as deleted. A broker's metadata may be behind.
 const ABSENCE: Duration = Duration::from_secs(10);
@@ -380,6 +380,10 @@ impl<'a> Worker<'a> {
         let batches = self.reader.poll(&context.turns, &context.cluster, topic, &table.offsets, ends).await?;
         if !batches.is_empty() {
             refresh(context, table, FRESH).await?;
+        }
+        let unchecked = self.reader.take_unchecked(&table.offsets, &batches);
+        if !unchecked.is_empty() {
+            context.interruptible(last_records::check(context, self.name, unchecked)).await?;
         }
         self.converter.add(&batches, ends, table).await?;
         self.reader.advance(&mut table.offsets, ends);

@@ -211,6 +211,7 @@ impl Append {
     /// Returns the table property, which names the snapshot that it belongs to.
     fn property(&self, base: &TableMetadata, offsets: &Offsets) -> String {
         let mut json = offsets.to_json();
+        json["last_records"] = offsets.last_records();
         (json["snapshot_id"], json["sequence_number"]) =
             (self.snapshot_id.into(), base.next_sequence_number.into());
         json.to_string()

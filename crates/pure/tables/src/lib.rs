@@ -47,7 +47,7 @@ pub use layout::{Column, Layout};
 pub use manifest::{ColumnMetrics, DataFile, ManifestWriter};
 pub use manifest_list::{Manifest, OWN_MANIFEST_PREFIX};
 pub use metadata::{NewTable, Snapshot, TableMetadata, table_name};
-pub use offsets::{Offsets, Position, Source};
+pub use offsets::{LastRecord, Offsets, Position, Source};
 pub use partition::{PartitionKey, Partitioning};
 pub use past::Past;
 pub use schema::TableSchema;

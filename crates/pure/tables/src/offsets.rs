@@ -45,11 +45,22 @@ pub struct Position {
     pub offset: i64,
     /// The leader epoch of the record before it, by which a truncation of the log is detected.
     pub leader_epoch: Option<i32>,
+    /// The last record that was copied, by which a truncation is detected if the leader epoch is the same.
+    pub last_record: Option<LastRecord>,
+}
+
+/// Fields of a copied record that compaction does not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastRecord {
+    /// Markers and aborted records may lie between this offset and the position.
+    pub offset: i64,
+    /// In milliseconds since 1970.
+    pub timestamp_ms: i64,
 }
 
 impl From<i64> for Position {
     fn from(offset: i64) -> Self {
-        Self { offset, leader_epoch: None }
+        Self { offset, ..Self::default() }
     }
 }
 
@@ -122,10 +133,10 @@ impl Offsets {
         member(&json, "version", |it| (*it == 1).then_some(()))?;
         let position = |(partition, offset): (&String, &Value)| {
             let leader_epoch = json["leader_epochs"][partition].as_i64().and_then(|it| it.try_into().ok());
-            Some((
-                partition.parse().ok()?,
-                Position { offset: offset.as_i64().filter(|it| *it >= 0)?, leader_epoch },
-            ))
+            let (offset, last) = (offset.as_i64().filter(|it| *it >= 0)?, &json["last_records"][partition]);
+            let last = last[0].as_i64().filter(|it| (0..offset).contains(it)).zip(last[1].as_i64());
+            let last_record = last.map(|(offset, timestamp_ms)| LastRecord { offset, timestamp_ms });
+            Some((partition.parse().ok()?, Position { offset, leader_epoch, last_record }))
         };
         let text = |name| member(&json, name, Value::as_str).map(String::from);
         let topic_id =
@@ -140,6 +151,14 @@ impl Offsets {
             has_restarted: json["restarted"].as_bool(),
             uses_group: json["uses_group"] == true,
         })
+    }
+
+    /// Returns the field `last_records`. Only the property has it, which keeps the snapshots' summaries small.
+    pub(crate) fn last_records(&self) -> Value {
+        let entry = |(partition, it): (&i32, &Position)| {
+            it.last_record.map(|last| (partition.to_string(), json!([last.offset, last.timestamp_ms])))
+        };
+        self.positions.iter().filter_map(entry).collect()
     }
 
     pub(crate) fn to_json(&self) -> Value {

@@ -272,3 +272,59 @@ fn writer_exits_for_a_truncated_log_only_once_the_table_has_the_property() {
     assert_eq!(writer.end().code(), Some(1), "{}", writer.log);
     assert!(lake.metadata("orders").divergence().is_some());
 }
+
+#[test]
+fn table_stops_if_the_log_has_regrown_in_the_same_leader_epoch() {
+    let mut lake = Lake::start("");
+    let restart_after = |lake: &mut Lake, script: &str| {
+        lake.node.stop(Signal::TERM);
+        assert!(lake.home.shell(script).status().unwrap().success());
+        lake.restart_node("data");
+    };
+    lake.copy_each(&["a"]);
+    // Both starts load the same metadata, so `b` and `c` get the same leader epoch.
+    restart_after(&mut lake, "cp -a data backup");
+    lake.copy_each(&["b"]);
+    restart_after(&mut lake, "rm -r data && mv backup data");
+    lake.send("orders", "c d");
+    lake.copy(1, "is not the one that was copied");
+    assert_eq!(lake.values(), "a b");
+
+    lake.expect("adopt FILE orders --yes", 0, "new records before these offsets are skipped");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b d");
+}
+
+#[test]
+fn table_continues_after_its_last_record_is_deleted_compacted_or_followed_by_a_marker() {
+    let mut lake = Lake::start("");
+    prints(&lake.address, "configs set broker default log.cleaner.backoff.ms=20 --yes");
+    lake.copy_each(&["a"]);
+    lake.node.stop(Signal::TERM);
+    lake.restart_node("data");
+    prints(&lake.address, "records delete orders --before 1 --yes");
+    lake.send("orders --transactional-id t", "b");
+    until(|| {
+        prints(&lake.address, "consume orders --until-end -X isolation.level=read_committed").contains('b')
+    });
+    lake.copy(0, "committed");
+    lake.send("orders --key k -X linger.ms=1000", "c d");
+    lake.copy(0, "committed");
+
+    let configs = "cleanup.policy=compact min.cleanable.dirty.ratio=0 segment.ms=1 max.compaction.lag.ms=1";
+    prints(&lake.address, &format!("topics set orders {configs} --yes"));
+    let compact_away = |value| {
+        until(|| {
+            lake.send("orders --key z", "z");
+            prints(&lake.address, "consume orders --until-end").lines().all(|it| it != value)
+        })
+    };
+    // Compaction rewrites the batch of the last record `d`. Later it removes the last record `e`.
+    compact_away("c");
+    lake.send("orders --key k", "e");
+    lake.copy(0, "committed");
+    lake.send("orders --key k", "f");
+    compact_away("e");
+    lake.copy(0, "committed");
+    assert_eq!(lake.values().replace(" z", ""), "a b c d e f");
+}
