@@ -163,6 +163,7 @@ impl<'a> Directories<'a> {
             remove(disk, path, |name| {
                 [METADATA_LOG, names::CHECKS, names::RUNNING].contains(&name)
                     || name.starts_with(names::RESERVE)
+                    || name.starts_with(names::OTHER_DIR)
                     || is_temporary(name)
             })?;
             remove(disk, path, |name| name == BACKUP)?;

@@ -7,6 +7,7 @@ pub(crate) mod checks;
 mod evidence;
 pub(crate) mod journal_replay;
 pub(crate) mod lost_logs;
+mod other_dirs;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -32,6 +32,8 @@ pub const REPAIR_SPOOL: &str = ".repair.deleted";
 pub const CHECKS: &str = ".ottla-checks";
 /// The file that names the logs which were created after `.ottla-checks` was last written.
 pub const NEW_LOGS: &str = ".ottla-checks.new";
+/// The prefix of the empty files whose names have the ids of the broker's other log directories.
+pub const OTHER_DIR: &str = ".ottla-checks.dir.";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its

@@ -157,6 +157,7 @@ impl Reconciler {
         }
         self.promote_abandoned_futures(image, &lost.futures)?;
         self.report_unloaded_logs(image, &lost);
+        self.record_dirs();
         sum.incomplete += lost.eligible;
         Ok(sum)
     }

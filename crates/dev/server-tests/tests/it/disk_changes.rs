@@ -134,3 +134,57 @@ async fn log_is_lost_with_a_directory_that_the_controller_never_learned_of() {
     broker.stop().await;
     controller.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreported_log_is_lost_with_a_directory_that_failed_before_its_removal() {
+    let hook = Arc::new(LostAssignments(AtomicBool::new(true)));
+    let environment = Environment { hook: Some(hook.clone()), ..Environment::default() };
+    let roles = "process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0\n";
+    let controller = TestNode::start_in(environment, roles).await;
+    let home = TempDir::new().unwrap();
+    let broker = start_broker(&controller, home.path(), &["b"]).await;
+    let created = controller.client_of("CONTROLLER").await.send(&create("t", 2), 7).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    ottla_poll::until_async(async || broker.node.broker().partitions.by_name("t", 1).is_ok()).await;
+    assert!(home.path().join("b/t-1").exists());
+    let dir = broker.node.broker().partitions.by_name("t", 1).unwrap().dir_id;
+    broker.node.broker().log_dirs.fail(dir, &"failure injected by the test");
+    let is_registered = || broker.node.image().cluster.broker(BROKER).unwrap().directories.contains(&dir);
+    ottla_poll::until_async(async || !is_registered()).await;
+    broker.stop().await;
+
+    hook.0.store(false, Ordering::Relaxed);
+    // The loss outlasts the start that forgets the directory.
+    for _ in 0..2 {
+        let broker = start_broker(&controller, home.path(), &[]).await;
+        let partitions = &broker.node.broker().partitions;
+        let is_lost =
+            [0, 1].map(|index| partitions.by_name("t", index).unwrap().view().has_open_ended_loss());
+        assert_eq!(is_lost, [false, true]);
+        broker.stop().await;
+    }
+    controller.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_without_traces_is_new_if_no_directory_has_gone_since_the_last_start() {
+    for names in [&["b"][..], &[]] {
+        let roles = "process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0\n";
+        let controller = TestNode::start_in(Environment::default(), roles).await;
+        let home = TempDir::new().unwrap();
+        start_broker(&controller, home.path(), &["b"]).await.stop().await;
+        let broker = start_broker(&controller, home.path(), names).await;
+        let created = controller.client_of("CONTROLLER").await.send(&create("t", 1), 7).await;
+        assert_eq!(created.topics[0].error_code, 0);
+        ottla_poll::until_async(async || broker.node.broker().partitions.by_name("t", 0).is_ok()).await;
+        broker.stop().await;
+        // This leaves the directory of a broker that has never created the log, and has no listing.
+        fs::remove_dir_all(home.path().join("a/t-0")).unwrap();
+        fs::remove_file(home.path().join("a/.ottla-checks")).unwrap();
+
+        let broker = start_broker(&controller, home.path(), names).await;
+        assert!(!broker.node.broker().partitions.by_name("t", 0).unwrap().view().needs_repair(), "{names:?}");
+        broker.stop().await;
+        controller.running.stop().await;
+    }
+}

@@ -40,6 +40,8 @@ pub struct Traces {
     pub unlisted: BTreeSet<TopicPartition>,
     /// The checkpointed high watermarks, or `None` if no broker has used the directory.
     pub high_watermarks: Option<OffsetCheckpoint>,
+    /// See [`LogDir::other_dirs`].
+    pub other_dirs: BTreeSet<Uuid>,
 }
 
 /// What an exact listing shows of a log.
@@ -97,6 +99,7 @@ impl LogDir {
             once_listed,
             unlisted: self.shared.new_logs()?,
             high_watermarks,
+            other_dirs: self.other_dirs()?,
         })
     }
 

@@ -186,6 +186,18 @@ impl Reconciler {
         }
     }
 
+    /// Records in each directory which others the broker has. It must follow the creation of the substitutes.
+    pub(super) fn record_dirs(&self) {
+        // While a directory is offline, some missing logs are undecided.
+        let is_complete = !self.log_dirs.any_offline();
+        for dir in self.log_dirs.online() {
+            let others = self.log_dirs.opened().iter().map(|it| it.id).filter(|id| *id != dir.id);
+            if let Err(error) = dir.dir.record_other_dirs(&others.collect(), is_complete) {
+                warn!(%error, "cannot record the broker's other log directories");
+            }
+        }
+    }
+
     /// Decides what takes the place of a missing log.
     fn add_lost_log(
         &self,
@@ -286,8 +298,10 @@ impl Reconciler {
         };
         // The metadata learns of a new or moved log's directory only afterwards, so one that is gone may have had it.
         let is_gone = |id: &Uuid| readable.iter().all(|(at, _)| dirs[*at].id != *id);
-        let is_doubtful = self.previous_dirs.iter().any(is_gone);
-        let may_be_restored = !is_doubtful || self.previous_dirs.iter().all(is_gone);
+        let recorded = readable.iter().flat_map(|(_, it)| &it.other_dirs);
+        let is_doubtful = self.previous_dirs.iter().chain(recorded.clone()).any(is_gone);
+        let is_all_new = self.previous_dirs.iter().all(is_gone) && recorded.count() == 0;
+        let may_be_restored = !is_doubtful || is_all_new;
         let fate_in = |(at, traces): &(usize, Traces)| match (&traces.listed, &traces.high_watermarks) {
             _ if traces.unlisted.contains(name) => Some(Fate::Displaced(*at)),
             (Some(_), _) => None,
