@@ -45,7 +45,11 @@ pub fn change(world: &mut World, state: &mut Combined, changes: &[(i32, Change)]
         };
         state.doubtful.insert(id);
         state.kept_files.retain(|(of, _), _| *of != id);
-        state.has_lost_disk |= matches!(change, Change::Replace(_) | Change::GiveUp(_));
+        if matches!(change, Change::Replace(_) | Change::GiveUp(_)) {
+            state.has_lost_disk = true;
+            // Even an empty directory may have had a log, for all that its broker knows. The observer checks each gap.
+            host.may_find_damage = true;
+        }
         record(host, state, cause, before, &after);
         if cause == Cause::PowerFailure {
             super::damage::extend_past_synced_ends(host, state);
