@@ -37,14 +37,15 @@ impl RequestHook for SlowAssignments {
     }
 }
 
-/// Keeps AssignReplicasToDirs from the controller while it is set.
+/// Keeps the assignments of replicas to directories from the controller while it is set.
 #[derive(Debug)]
 struct LostAssignments(AtomicBool);
 
 impl RequestHook for LostAssignments {
-    fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
-        (request.api_key == ApiKey::AssignReplicasToDirs && self.0.load(Ordering::Relaxed))
-            .then_some(Intervention::Close)
+    fn intervene(&self, request: &RequestContext, body: Bytes) -> Option<Intervention> {
+        // The broker's id and epoch, no directories and no tags. A shutdown would wait for a request that fails.
+        let emptied = || Intervention::Replace([&body[..12], &[1, 0]].concat().into());
+        (request.api_key == ApiKey::AssignReplicasToDirs && self.0.load(Ordering::Relaxed)).then(emptied)
     }
 }
 
