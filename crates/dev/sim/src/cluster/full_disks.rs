@@ -6,6 +6,7 @@
 
 use ottla_commit_log::disk::SimFault;
 use ottla_model::NodeId;
+use ottla_server::node::Node;
 
 use super::client::lock;
 use super::layout::BROKERS;
@@ -21,22 +22,14 @@ pub(super) fn fill_one(world: &mut World, ms_max: u64) -> Result<(), String> {
     let id = 1 + world.random.below(BROKERS.into()) as i32;
     fill(world, id);
     await_writes(world, ms_max)?;
-    let has_withdrawn = |world: &World| {
-        world.hosts[id as usize - 1].node().is_some_and(|node| {
-            let image = node.image();
-            let topics = [TOPIC, OFFSETS_TOPIC].into_iter().filter_map(|name| image.topics.by_name(name));
-            let mut partitions = topics.flat_map(|topic| topic.partitions.values());
-            image.cluster.is_alive(NodeId(id)) && partitions.all(|it| !it.isr.contains(&NodeId(id)))
-        })
-    };
-    let (what, half_ms) = ("the full broker is unfenced and in no ISR", ms_max / 2);
-    let refill_at = world.now_ms + half_ms;
-    world.wait(half_ms, what, |world| has_withdrawn(world) || world.now_ms >= refill_at)?;
-    // Log directories share the disk, so deletions in the first to fill up can free all the space that another needs.
-    if !has_withdrawn(world) && world.hosts[id as usize - 1].log_dirs().len() > 1 {
-        fill(world, id);
-    }
-    world.wait(half_ms, what, has_withdrawn)?;
+    // Log directories share the disk, so the reserve that one releases can be all the space that another needs.
+    let spare_from_ms = world.now_ms + ms_max / 2;
+    world.wait(ms_max, "the full broker is unfenced and in no ISR", |world| {
+        let spares_dirs_with_space = world.now_ms >= spare_from_ms;
+        world.hosts[id as usize - 1]
+            .node()
+            .is_some_and(|node| has_withdrawn(&node, id, spares_dirs_with_space))
+    })?;
     await_writes(world, ms_max)?;
     free(world, id);
     world.wait(ms_max, "the broker with space is in sync again", World::is_whole)
@@ -67,6 +60,21 @@ pub(super) fn fill_all(world: &mut World, ms_max: u64) -> Result<(), String> {
     await_writes(world, ms_max)?;
     free(world, last);
     Ok(())
+}
+
+/// Returns whether a broker has a full log directory, is unfenced, and has left its ISRs.
+fn has_withdrawn(node: &Node, id: i32, spares_dirs_with_space: bool) -> bool {
+    let (image, broker) = (node.image(), node.broker());
+    let has_space = |dir| broker.log_dirs.by_id(dir).is_some_and(|it| !it.dir.is_full());
+    let is_spared = |topic: &str, index: i32| {
+        spares_dirs_with_space && broker.partitions.by_name(topic, index).is_ok_and(|it| has_space(it.dir_id))
+    };
+    let has_left = |name: &str| {
+        let mut partitions = image.topics.by_name(name).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.all(|(index, it)| !it.isr.contains(&NodeId(id)) || is_spared(name, *index))
+    };
+    let is_full = broker.log_dirs.online().any(|it| it.dir.is_full());
+    is_full && image.cluster.is_alive(NodeId(id)) && [TOPIC, OFFSETS_TOPIC].into_iter().all(has_left)
 }
 
 fn fill(world: &mut World, id: i32) {
