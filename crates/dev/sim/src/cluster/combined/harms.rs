@@ -187,6 +187,9 @@ impl Harms {
         };
         let common = 0..copy.batches().find(has_diverged).map_or(copy.end(), |it| it.offsets.start);
         let mut intact = vec![common];
+        if let Some(from) = overtaken_from(copy, harm).filter(|_| is_compacted) {
+            intact = subtract(intact, &(from..i64::MAX));
+        }
         // An unfinished copy is not synced, and counts only up to the first segment that has lost its end.
         let end_of = |it: &SegmentFile| it.batches.last().map_or(it.base_offset, |batch| batch.offsets.end);
         let short = copy.segments.array_windows().find(|[segment, next]| end_of(segment) < next.base_offset);
@@ -204,6 +207,14 @@ impl Harms {
         }
         intact
     }
+}
+
+/// Returns the offset from which the harmed replica had a later epoch than `copy` has there or afterwards. The copy has
+/// then diverged, even if compaction has left the two no batch at the same offsets.
+fn overtaken_from(copy: &Copy, harm: &Harm) -> Option<i64> {
+    let is_overtaken = |end, epoch| copy.batches().any(|it| it.offsets.end >= end && it.epoch < epoch);
+    let (end, _) = harm.epochs.iter().find(|(end, epoch)| is_overtaken(**end, **epoch))?;
+    Some(harm.epochs.range(..end).next_back().map_or(0, |(previous_end, _)| *previous_end))
 }
 
 fn has_damage(host: &Host, partition: Partition) -> bool {
