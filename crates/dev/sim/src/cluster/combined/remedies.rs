@@ -78,12 +78,12 @@ pub async fn attend(mut session: Session) {
 }
 
 /// Returns whether a fault explains that a partition needs an unclean election. A broker with a new disk cannot know
-/// that the partition has had no records.
+/// that the partition has had no committed records.
 fn may_need_election(state: &Combined, partition: Partition) -> bool {
-    let causes = &state.history.causes;
+    let committed = state.harms.committed.get(&partition).copied().unwrap_or(0);
     state.harms.is_touched(partition)
-        || causes.has_lost(partition)
-        || state.has_lost_disk && causes.log_end(partition) == 0
+        || state.history.causes.has_lost(partition)
+        || state.has_lost_disk && committed == 0
 }
 
 /// Lets the brokers go on that take a store without their last segment for another copy of the store.
