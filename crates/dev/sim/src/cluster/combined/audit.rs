@@ -182,9 +182,15 @@ fn skip_lost_object(state: &mut Combined, partition: Partition, position: i64) -
 /// Checks that the cluster's health has named the partition of each loss without consent.
 pub fn check_silence(state: &Combined) -> Result<(), String> {
     let mut unreported = state.history.causes.unreported.iter();
+    let deleted_end = |partition: Partition| {
+        if partition.topic == PASSING_TOPIC && !state.data.contains(&partition) {
+            return i64::MAX;
+        }
+        state.log_starts.get(&partition).copied().unwrap_or(0)
+    };
     // The report of a lost object ends when its records are deleted.
     let is_deleted = |partition: Partition| {
-        let start = state.log_starts.get(&partition).copied().unwrap_or(0);
+        let start = deleted_end(partition);
         state
             .history
             .causes
@@ -193,7 +199,7 @@ pub fn check_silence(state: &Combined) -> Result<(), String> {
     };
     // So does that of a lost range, possibly before the operator looks. A loss includes the offset after its log.
     let has_expired = |partition: Partition| {
-        let start = state.log_starts.get(&partition).copied().unwrap_or(0);
+        let start = deleted_end(partition);
         let mut losses = state.history.causes.losses_of(partition).filter(|it| it.cause.needs_report());
         state
             .lost_ends
