@@ -10,6 +10,7 @@ use ottla_metadata::configs::mirrors::MirrorConfigs;
 use ottla_metadata::{ConfigsImage, broker_key};
 use ottla_mirror::sync::{Node, Statuses};
 use ottla_server::services::{ClusterWatch, NodeAccess, Service};
+use tokio::time::Instant;
 
 /// Returns the service, which every broker has.
 pub fn service() -> Service {
@@ -46,8 +47,8 @@ impl Node for Host {
         self.cluster.changed().await;
     }
 
-    fn is_surely_designated(&self) -> bool {
-        self.cluster.is_surely_designated()
+    fn is_surely_designated(&self, began: Instant) -> bool {
+        self.cluster.is_surely_designated(began)
     }
 
     fn refresh_interval(&self) -> Duration {

@@ -16,6 +16,7 @@ use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartitionCount, MirrorsRequest};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tracing::info;
 
 use super::node::{Node, Orders, all_mirrors, state_of};
@@ -33,6 +34,8 @@ pub struct Applier<'a, N> {
     pub mirror: &'a str,
     /// The orders from which the plan follows.
     pub orders: &'a Orders,
+    /// When the round began to read.
+    pub began: Instant,
     pub findings: &'a Findings,
 }
 
@@ -87,10 +90,10 @@ impl<N: Node> Applier<'_, N> {
         state_of(&self.node.configs(), self.mirror, topic).as_ref() == self.orders.states.get(topic)
     }
 
-    /// Checks that no other broker can have taken over. A commit has no condition, so a late one would replace that
-    /// broker's, and then pass for a commit of the group's consumers.
+    /// Checks that no other broker can have taken over during the round. A commit has no condition, so a late one would
+    /// replace that broker's, and then pass for a commit of the group's consumers.
     fn check_designated(&self) -> Result<(), Error> {
-        if self.node.is_surely_designated() {
+        if self.node.is_surely_designated(self.began) {
             return Ok(());
         }
         let message = "this broker may have lost its session with the controller";
@@ -284,7 +287,7 @@ mod tests {
 
     #[derive(Clone)]
     struct Broker {
-        is_surely_designated: bool,
+        designated_at: Instant,
     }
 
     impl Node for Broker {
@@ -296,8 +299,8 @@ mod tests {
             std::future::pending::<()>().await;
         }
 
-        fn is_surely_designated(&self) -> bool {
-            self.is_surely_designated
+        fn is_surely_designated(&self, began: Instant) -> bool {
+            self.designated_at <= began
         }
 
         fn refresh_interval(&self) -> Duration {
@@ -322,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn offsets_and_receipts_are_committed_only_while_the_broker_is_surely_designated() {
+    async fn offsets_and_receipts_are_committed_only_if_the_broker_was_designated_throughout_the_round() {
         // It never responds, so a commit that is sent stays pending.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let admin = connect(ClientConfig::new(&listener.local_addr().unwrap().to_string())).unwrap();
@@ -330,12 +333,17 @@ mod tests {
         let receipts =
             BTreeMap::from([(of.clone(), Receipt { offset: 1, replaces: None, origin: Origin::Source })]);
         let offsets = BTreeMap::from([(of, GroupOffset::default())]);
-        for (is_surely_designated, expected) in
-            [(true, None), (false, Some(Some(ErrorCode::BrokerNotAvailable)))]
-        {
-            let node = Broker { is_surely_designated };
-            let applier =
-                Applier { node: &node, admin: &admin, mirror: "m", orders: &orders, findings: &findings };
+        let began = Instant::now();
+        for (later_s, expected) in [(0, None), (1, Some(Some(ErrorCode::BrokerNotAvailable)))] {
+            let node = Broker { designated_at: began + Duration::from_secs(later_s) };
+            let applier = Applier {
+                node: &node,
+                admin: &admin,
+                mirror: "m",
+                orders: &orders,
+                began,
+                findings: &findings,
+            };
             let code = |result: Result<(), Error>| result.err().and_then(|error| error.code());
             assert_eq!(applier.commit_receipts("g", &receipts).now_or_never().map(code), expected);
             for is_share in [false, true] {

@@ -8,6 +8,7 @@ use ottla_metadata::configs::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, ConfigsImage};
 use ottla_mirroring::status::{END_PREFIX, Finding, LATE_WRITES, SERVED, VERIFIED};
 use ottla_model::ConfigResourceType;
+use tokio::time::Instant;
 
 use crate::configs::BOOTSTRAP_SERVERS;
 
@@ -19,8 +20,8 @@ pub trait Node: Clone + Send + Sync + 'static {
     /// Waits until the dynamic configs may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Returns whether the broker is designated, and cannot have been fenced without knowing it.
-    fn is_surely_designated(&self) -> bool;
+    /// Returns whether the broker is designated, and cannot have been fenced since `began`.
+    fn is_surely_designated(&self, began: Instant) -> bool;
 
     /// Returns `mirror.metadata.refresh.interval.ms`.
     fn refresh_interval(&self) -> Duration;

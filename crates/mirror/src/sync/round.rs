@@ -65,6 +65,8 @@ pub struct Rounds<N> {
     has_source_failed: bool,
     memory: Memory,
     reworded_at: Option<Instant>,
+    /// When the current round began to read.
+    began: Instant,
 }
 
 /// When the next round runs, unless the orders change first.
@@ -95,6 +97,7 @@ impl<N: Node> Rounds<N> {
             has_source_failed: false,
             memory,
             reworded_at: None,
+            began: Instant::now(),
         }
     }
 
@@ -176,6 +179,7 @@ impl<N: Node> Rounds<N> {
             };
             let _ = tokio::time::timeout_at(due.at, step).await;
         }
+        self.began = Instant::now();
         if !needs_source(orders) && !self.is_requested(orders) {
             self.source = None;
             return Ok((admin, Visit::default()));
@@ -333,10 +337,9 @@ impl<N: Node> Rounds<N> {
             findings.0.lock().entry(finding).or_default().extend(items);
         }
         let errors = || findings.0.lock().get(&Finding::Errors).cloned().unwrap_or_default();
-        let (is_read, moved) = (
-            errors().is_empty(),
-            Applier { node: &self.node, admin, mirror: &self.name, orders, findings }.apply(&plan).await,
-        );
+        let applier =
+            Applier { node: &self.node, admin, mirror: &self.name, orders, began: self.began, findings };
+        let (is_read, moved) = (errors().is_empty(), applier.apply(&plan).await);
         self.memory.realigned_at.retain(|topic, _| orders.states.contains_key(topic));
         for topic in
             moved.into_iter().filter(|topic| plan.changes[topic].to == Some(MirrorState::LogAlignment))

@@ -52,10 +52,10 @@ impl ClusterWatch {
         self.context.is_designated() && !self.session.has_expired(Instant::now())
     }
 
-    /// Returns whether this broker is designated, and cannot have been fenced without knowing it. This ends before
+    /// Returns whether this broker is designated, and cannot have been fenced since `began`. This ends before
     /// [`Self::is_designated`] does, and guards a step that must not undo the work of a successor.
-    pub fn is_surely_designated(&self) -> bool {
-        self.context.is_designated() && self.session.is_alive(Instant::now())
+    pub fn is_surely_designated(&self, began: Instant) -> bool {
+        self.context.is_designated() && self.session.is_alive_since(began, Instant::now())
     }
 
     /// Returns the cluster-wide broker configs: the dynamic defaults over this node's file.

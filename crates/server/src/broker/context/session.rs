@@ -25,8 +25,13 @@ pub struct Session {
     pub timeout: Duration,
     /// `broker.session.timeout.ms`
     pub full_timeout: Duration,
+    /// The longest time from one heartbeat to the response to the next, for the session to count as unbroken. It exceeds
+    /// the heartbeat interval, which `timeout` may not.
+    pub gap_max: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     pub last_heard: parking_lot::Mutex<Option<Instant>>,
+    /// When the response arrived that has ended the last longer gap.
+    pub renewed_at: parking_lot::Mutex<Option<Instant>>,
     /// Delays the end of the session in a controlled shutdown.
     pub as_coordinator: CachedAsCoordinator,
 }
@@ -42,10 +47,13 @@ impl Session {
         let lost_ms = i64::from(lifecycle.session_timeout_ms) / LOST_SESSION_PART;
         let timeout = Duration::from_millis(sure_ms.min(lost_ms).max(0) as u64);
         let full_timeout = Duration::from_millis(lifecycle.session_timeout_ms.max(0) as u64);
+        let interval = Duration::from_millis(lifecycle.heartbeat_interval_ms.max(0) as u64);
         Arc::new(Self {
             timeout,
             full_timeout,
+            gap_max: timeout.max(interval * 3 / 2),
             last_heard: parking_lot::Mutex::default(),
+            renewed_at: parking_lot::Mutex::default(),
             as_coordinator: CachedAsCoordinator::default(),
         })
     }
@@ -55,14 +63,23 @@ impl Session {
         self.last_heard.lock().is_some_and(|sent| now.saturating_duration_since(sent) < self.timeout)
     }
 
+    /// Returns whether the broker is certain to be unfenced at `now`, and has missed no heartbeat since `began`.
+    pub fn is_alive_since(&self, began: Instant, now: Instant) -> bool {
+        self.is_alive(now) && self.renewed_at.lock().is_some_and(|renewed_at| renewed_at <= began)
+    }
+
     /// Returns whether no heartbeat has been accepted for a whole `broker.session.timeout.ms`, or ever.
     pub fn has_expired(&self, now: Instant) -> bool {
         self.last_heard.lock().is_none_or(|sent| now.saturating_duration_since(sent) >= self.full_timeout)
     }
 
-    pub fn record_heartbeat(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
+    pub fn record_heartbeat(&self, sent: Instant, now: Instant, response: &BrokerHeartbeatResponse) {
         if response.error_code == 0 && !response.is_fenced {
-            *self.last_heard.lock() = Some(sent);
+            let mut last_heard = self.last_heard.lock();
+            if last_heard.is_none_or(|earlier| now.saturating_duration_since(earlier) >= self.gap_max) {
+                *self.renewed_at.lock() = Some(now);
+            }
+            *last_heard = Some(sent);
         }
     }
 }

@@ -401,7 +401,7 @@ impl BrokerLifecycle {
                 biased;
                 response = self.controller.heartbeat(request) => {
                     let response = response?;
-                    self.session.record_heartbeat(sent, &response);
+                    self.session.record_heartbeat(sent, Instant::now(), &response);
                     if self.has_lost_controller.swap(false, Ordering::Relaxed) {
                         tracing::info!("a controller responds to heartbeats again");
                     }

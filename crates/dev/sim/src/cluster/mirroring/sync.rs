@@ -148,7 +148,7 @@ impl Rounds {
     }
 
     async fn round(&mut self, orders: &Orders) {
-        let scope = orders.scope();
+        let (scope, began) = (orders.scope(), Instant::now());
         let source = match orders.needs_source(&scope) {
             true => read::source(&mut self.source, &mut self.local, orders, &scope).await,
             false if orders.pending.is_empty() => return,
@@ -167,7 +167,7 @@ impl Rounds {
         if plan.changes.values().any(|change| change.configs.contains_key(mirrors::WRITABLE)) {
             self.local.actor.count(Event::PartialStop);
         }
-        if self.apply(orders, &plan).await && plan.is_recommit {
+        if self.apply(orders, began, &plan).await && plan.is_recommit {
             self.memory.recommitted_at = Some(now);
         }
         let is_open = |number: &i64| self.orders().is_some_and(|now| now.request == Some(*number));

@@ -25,6 +25,8 @@ struct Basis<'a> {
     node: &'a Node,
     mirror: &'a str,
     orders: &'a Orders,
+    /// When the round began to read.
+    began: Instant,
 }
 
 impl Basis<'_> {
@@ -38,7 +40,7 @@ impl Basis<'_> {
 
 impl Rounds {
     /// Applies all that it can. Returns whether every commit has succeeded.
-    pub(super) async fn apply(&mut self, orders: &Orders, plan: &Plan) -> bool {
+    pub(super) async fn apply(&mut self, orders: &Orders, began: Instant, plan: &Plan) -> bool {
         if !plan.new_partitions.is_empty() || !plan.new_denials.is_empty() || !plan.new_grants.is_empty() {
             self.local.actor.fail(format!("a plan adds partitions or ACLs that no source has: {plan:?}"));
         }
@@ -47,7 +49,7 @@ impl Rounds {
             self.local.ask(&CreateTopicsRequest { topics, timeout_ms: 1_000, ..Default::default() }).await;
         }
         let (node, mut commits) = (self.node.clone(), Vec::new());
-        let basis = Basis { node: &node, mirror: self.name, orders };
+        let basis = Basis { node: &node, mirror: self.name, orders, began };
         for it in &plan.commits {
             self.note(format!("commits for {}: {}", it.group, summary(it)));
         }
@@ -153,7 +155,7 @@ async fn commit_current(
     if offsets.is_empty() {
         return Ok(());
     }
-    if !basis.node.broker().session.is_alive(Instant::now()) {
+    if !basis.node.broker().session.is_alive_since(basis.began, Instant::now()) {
         return Err(ErrorCode::BrokerNotAvailable);
     }
     let result = timeout(GROUP_TIMEOUT, commit_offsets(session, group, NO_MEMBER, &offsets)).await;
