@@ -2,8 +2,8 @@
 //!
 //! A round reads the source and then the destination into snapshots, compares them in the pure function
 //! [`ottla_mirroring::plan()`], and applies the changes as a client. Every change is safe to repeat, because two
-//! brokers can briefly both run the loop. A late commit of offsets is not safe, so it needs a session that has
-//! certainly been alive since the round began.
+//! brokers can briefly both run the loop. A late change is not safe, so it needs a session that has been unbroken since
+//! the round began.
 
 mod apply;
 mod check;

@@ -40,6 +40,14 @@ pub struct Applier<'a, N> {
 }
 
 impl<N: Node> Applier<'_, N> {
+    /// Fails if a plan changes anything, and another broker may have run a round since it was read. It could restore a
+    /// revoked grant, an old cleanup policy or an old offset.
+    pub fn check_fresh(&self, plan: &Plan) -> Result<(), Error> {
+        let has_acls = !plan.new_denials.is_empty() || !plan.new_grants.is_empty();
+        let has_topics = !plan.new_topics.is_empty() || !plan.changes.is_empty();
+        if has_acls || has_topics || !plan.commits.is_empty() { self.check_designated() } else { Ok(()) }
+    }
+
     /// Applies all that it can, and reports the rest. Returns the topics that have a new state.
     pub async fn apply(&self, plan: &Plan) -> BTreeSet<String> {
         let has_denials = self.add_acls(&plan.new_denials).await;
@@ -325,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn offsets_and_receipts_are_committed_only_if_the_broker_was_designated_throughout_the_round() {
+    async fn changes_and_commits_are_sent_only_if_the_broker_was_designated_throughout_the_round() {
         // It never responds, so a commit that is sent stays pending.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let admin = connect(ClientConfig::new(&listener.local_addr().unwrap().to_string())).unwrap();
@@ -351,6 +359,10 @@ mod tests {
                     Commit { group: "g".to_owned(), is_share, offsets: offsets.clone(), ..Commit::default() };
                 assert_eq!(applier.commit(&commit).now_or_never().map(code), expected, "{is_share}");
             }
+            let topic = NewTopic { name: "t".to_owned(), partition_count: 1, configs: Default::default() };
+            let plan = Plan { new_topics: vec![topic], ..Plan::default() };
+            assert_eq!(code(applier.check_fresh(&plan)), expected.flatten());
+            assert!(applier.check_fresh(&Plan::default()).is_ok());
         }
     }
 }

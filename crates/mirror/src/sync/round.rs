@@ -339,6 +339,7 @@ impl<N: Node> Rounds<N> {
         let errors = || findings.0.lock().get(&Finding::Errors).cloned().unwrap_or_default();
         let applier =
             Applier { node: &self.node, admin, mirror: &self.name, orders, began: self.began, findings };
+        applier.check_fresh(&plan)?;
         let (is_read, moved) = (errors().is_empty(), applier.apply(&plan).await);
         self.memory.realigned_at.retain(|topic, _| orders.states.contains_key(topic));
         for topic in

@@ -25,8 +25,8 @@ pub struct Session {
     pub timeout: Duration,
     /// `broker.session.timeout.ms`
     pub full_timeout: Duration,
-    /// The longest time from one heartbeat to the response to the next, for the session to count as unbroken. It exceeds
-    /// the heartbeat interval, which `timeout` may not.
+    /// The longest time from one heartbeat to the response to the next, for the session to count as unbroken. It
+    /// exceeds the heartbeat interval, which `timeout` may not.
     pub gap_max: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     pub last_heard: parking_lot::Mutex<Option<Instant>>,
@@ -51,7 +51,7 @@ impl Session {
         Arc::new(Self {
             timeout,
             full_timeout,
-            gap_max: timeout.max(interval * 3 / 2),
+            gap_max: timeout.max(interval * 3 / 2).min(full_timeout),
             last_heard: parking_lot::Mutex::default(),
             renewed_at: parking_lot::Mutex::default(),
             as_coordinator: CachedAsCoordinator::default(),

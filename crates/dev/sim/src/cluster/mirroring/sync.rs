@@ -163,6 +163,10 @@ impl Rounds {
         let Some(destination) = reading.await else { return };
         let now = clock::now();
         let plan = plan(self.name, &scope, source.as_ref(), &destination, &self.memory, now);
+        let has_changes = !plan.new_topics.is_empty() || !plan.changes.is_empty() || !plan.commits.is_empty();
+        if has_changes && !self.node.broker().session.is_alive_since(began, Instant::now()) {
+            return;
+        }
         self.local.actor.count(Event::Round);
         if plan.changes.values().any(|change| change.configs.contains_key(mirrors::WRITABLE)) {
             self.local.actor.count(Event::PartialStop);
