@@ -86,9 +86,11 @@ impl Copy {
         self.segments.last().map_or(0, end)
     }
 
-    /// Returns the leader epoch of each batch by its end.
+    /// Returns the leader epoch of each batch by its end. The offsets before the first batch get the lowest epoch, so
+    /// that another copy's earlier batches do not seem to have diverged.
     pub fn epochs(&self) -> BTreeMap<i64, i32> {
-        self.batches().map(|batch| (batch.offsets.end, batch.epoch)).collect()
+        let earlier = self.batches().next().map(|first| (first.offsets.start, i32::MIN));
+        self.batches().map(|batch| (batch.offsets.end, batch.epoch)).chain(earlier).collect()
     }
 }
 
