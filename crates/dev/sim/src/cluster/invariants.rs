@@ -21,6 +21,8 @@ pub struct Invariants {
     committed_before: BTreeMap<NodeId, HighWatermarks>,
     /// The partitions that may have lost committed records, by topic name. Only their present leaders count.
     shortened: BTreeSet<(String, i32)>,
+    /// The replicas that cannot know of a loss, so that they stay eligible until they have caught up.
+    pub unaware: Vec<(NodeId, &'static str, i32)>,
 }
 
 /// The highest that any leader has shown, by topic and partition.
@@ -45,7 +47,8 @@ impl Invariants {
                 for &partition in known.partitions.keys() {
                     let is_shortened = self.shortened.iter().any(|it| (&*it.0, it.1) == (topic.0, partition));
                     self.check_leader(node, topic, partition)?;
-                    check_in_sync(node, image, &nodes, topic, partition, is_shortened)?;
+                    let is_unaware = |id| self.unaware.iter().any(|it| *it == (id, topic.0, partition));
+                    check_in_sync(node, image, &nodes, topic, partition, is_shortened, is_unaware)?;
                     if !is_shortened {
                         self.check_returned(node, image, topic, partition)?;
                     }
@@ -120,6 +123,7 @@ fn check_in_sync(
     (topic, topic_id): (&str, Uuid),
     partition: i32,
     is_shortened: bool,
+    is_unaware: impl Fn(NodeId) -> bool,
 ) -> Result<(), String> {
     let Ok(handle) = leader.broker().partitions.by_id(topic_id, partition) else { return Ok(()) };
     let known = image.topics.partition(topic_id, partition);
@@ -136,7 +140,7 @@ fn check_in_sync(
     // has then replaced the ELR.
     let latest = nodes.iter().filter_map(|(_, image)| image.topics.partition(topic_id, partition));
     let latest = latest.max_by_key(|latest| latest.partition_epoch).unwrap_or(known);
-    let is_eligible = |id| known.elr.contains(&id) && latest.elr.contains(&id);
+    let is_eligible = |id| known.elr.contains(&id) && latest.elr.contains(&id) && !is_unaware(id);
     for (follower, follows) in nodes {
         let id = follower.id();
         let state = if known.isr.contains(&id) && in_sync.in_sync.contains(&id) {

@@ -128,6 +128,8 @@ fn follow_unnoticed_losses(world: &mut World, state: &mut Combined) {
             state.unnoticed.push(Unnoticed { host, partition, offsets, epoch });
         }
     }
+    let replica = |it: &Unnoticed| (NodeId(it.host), it.partition.topic, it.partition.index);
+    world.invariants.unaware = state.unnoticed.iter().map(replica).collect();
 }
 
 fn is_fsync(state: &Combined, partition: Partition) -> bool {
