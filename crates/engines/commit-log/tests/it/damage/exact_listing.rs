@@ -516,3 +516,17 @@ fn wrong_epoch_of_a_damaged_batch_changes_no_entry() {
         assert_eq!(log.epochs().entries(), expected.epochs().entries());
     }
 }
+
+#[test]
+fn rebuilt_epochs_are_right_although_a_segments_last_batch_has_a_raised_one() {
+    let (disk, dir, mut log) = running(&settings());
+    log.close_segments_below(log.log_end_offset(), NOW).unwrap();
+    stage(&mut log, batch(1, 3, NOW.0), 2, CLIENT);
+    settle(&dir, &mut log);
+    let ((path, position), disk) = (place_of(&log, 20), disk.kill());
+    disk.damage(&path, SimDamage::Flip { position: position + 12, mask: 2 }).unwrap();
+    disk.remove_file(&path_of("leader-epoch-checkpoint")).unwrap();
+
+    let (_dir, restarted) = start(&disk, &settings(), (1, 2), true);
+    assert_eq!(restarted.epochs().entries(), log.epochs().entries());
+}
