@@ -47,7 +47,7 @@ impl Invariants {
                 for &partition in known.partitions.keys() {
                     let is_shortened = self.shortened.iter().any(|it| (&*it.0, it.1) == (topic.0, partition));
                     self.check_leader(node, topic, partition)?;
-                    let is_unaware = |id| self.unaware.iter().any(|it| *it == (id, topic.0, partition));
+                    let is_unaware = |id| self.unaware.contains(&(id, topic.0, partition));
                     check_in_sync(node, image, &nodes, topic, partition, is_shortened, is_unaware)?;
                     if !is_shortened {
                         self.check_returned(node, image, topic, partition)?;
