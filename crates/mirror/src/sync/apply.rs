@@ -40,8 +40,8 @@ pub struct Applier<'a, N> {
 }
 
 impl<N: Node> Applier<'_, N> {
-    /// Fails if a plan changes anything, and another broker may have run a round since it was read. It could restore a
-    /// revoked grant, an old cleanup policy or an old offset.
+    /// Fails if a plan changes anything, and another broker may have run a round since this one began. A stale plan
+    /// could restore a revoked grant, an old cleanup policy or an old offset.
     pub fn check_fresh(&self, plan: &Plan) -> Result<(), Error> {
         let has_acls = !plan.new_denials.is_empty() || !plan.new_grants.is_empty();
         let has_topics = !plan.new_topics.is_empty() || !plan.changes.is_empty();

@@ -118,7 +118,7 @@ impl Loader {
             while epochs.latest().is_none_or(|latest| latest.epoch != last.leader_epoch) {
                 // If damage ends the scan, the last batch is the first that is known to be in its epoch.
                 let header = scan.next()?.map_or(last, |batch| batch.header);
-                // An epoch keeps its start despite a batch with a raised one, so that the scrub finds that batch.
+                // Unlike `assign`, this keeps an epoch's start after a batch whose epoch field is too high.
                 epochs.observe(header.leader_epoch, header.base_offset);
                 if header.leader_epoch == last.leader_epoch {
                     break;

@@ -30,7 +30,7 @@ pub struct Session {
     pub gap_max: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     pub last_heard: parking_lot::Mutex<Option<Instant>>,
-    /// When the response arrived that has ended the last longer gap.
+    /// When the unbroken session began: the arrival of the first response after a gap of `gap_max` or more.
     pub renewed_at: parking_lot::Mutex<Option<Instant>>,
     /// Delays the end of the session in a controlled shutdown.
     pub as_coordinator: CachedAsCoordinator,
